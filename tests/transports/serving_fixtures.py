@@ -74,6 +74,9 @@ class Host:
             for unit in units
         }
 
+    async def show(self, units, properties):
+        return dict.fromkeys(units, "")
+
     async def run(self, command):
         self.log.append(command[-1])
         if (step := command[-1].removesuffix("_stop")) in self.stuck:

@@ -106,16 +106,32 @@ def test_one_failed_server_does_not_keep_the_other_from_its_clients(host):
     assert host.do("served") != (SHARE,)
 
 
-def test_a_users_unit_starts_after_the_mount_and_the_address(host):
+def test_a_users_unit_starts_after_the_mount_its_growth_and_the_address(host):
     host.do("serve", SERVICE)
-    assert host.log[:3] == ["start mount net", "start address", "start db tickle"]
+    assert host.log == ["start mount net", "reload mount", "start address", "start db tickle"]
+
+
+def test_a_share_that_cannot_start_is_grown_in_the_next_attempt(host):
+    host.failing = {"nfs", "smb"}
+    for _ in range(2):
+        with pytest.raises(DeviceError):
+            host.do("serve", SHARE)
+    assert host.log[-2:] == ["reload mount", "start nfs smb"]
+    assert (host.directory / "started").exists()
+
+
+def test_a_failed_growth_does_not_keep_a_users_unit_from_starting(host):
+    host.unreloadable = {"mount"}
+    with pytest.raises(CommonFaultError):
+        host.do("serve", SERVICE)
+    assert {"db", "address"} <= host.running
 
 
 def test_a_service_changes_to_the_hosts_network_and_back(host):
     host.do("serve", SERVICE)
     host.do("serve", ON_HOST)
-    restart = ["reload mount", "start address", "start db host-tickle"]
-    assert host.log[:4] == ["stop net db tickle address", *restart]
+    restart = ["reload mount", "reload mount", "start address", "start db host-tickle"]
+    assert host.log == ["stop net db tickle address", *restart]
     (host.root / "proc/1/net").mkdir(parents=True)
     (host.root / "proc/1/net/dev").write_text("    lo: 0 0\n  eth0: 0 0\n")
     assert host.do("status", ID).ready

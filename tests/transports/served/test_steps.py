@@ -127,9 +127,24 @@ def test_fsck_is_not_recommended_for_other_contents(head, device):
 
 
 @pytest.mark.long
-def test_fsck_is_not_recommended_for_a_volume_that_is_mounted_elsewhere(head, device):
+def test_a_share_is_mounted_beside_another_mount_only_if_that_has_its_options(head, device):
     head.sh(f"mkfs.ext4 -q {device}; mount -o X-mount.mkdir {device} /srv/other")
-    assert "cannot check the file system" in head.step("mount_start")
+    head.configure(SHARE, device)
+    assert "mounted elsewhere" in head.step("mount_start")
+    assert not head.is_mounted()
+    head.sh("umount /srv/other")
+    assert head.step("mount_start") == ""
+    head.sh(f"mount --bind {MOUNT}/files /srv/other")
+    assert head.step("mount_stop") == head.step("mount_start") == ""
+
+
+@pytest.mark.parametrize("own", ["", "PrivateMounts=yes", "PrivateNetwork=yes"])
+def test_a_network_namespace_does_not_imply_a_mount_namespace(head, own):
+    """It does since systemd 254, unless that is disabled."""
+    head.configure(SERVICE)
+    assert head.step("mount_reload", f"systemctl() {{ echo {own}; }}") == ""
+    drop_in = head.sh("cat /run/systemd/system/db.service.d/*")
+    assert ("PrivateMounts=no" in drop_in) == (not own)
 
 
 @pytest.mark.long

@@ -15,7 +15,7 @@ import msgspec
 from vastskyd.kernel.networks import Interface, interfaces, linked_networks, networks
 from vastskyd.model.api.views.shares import ShareSession
 from vastskyd.model.cluster.object_services import LocatedVersion, ObjectService
-from vastskyd.model.cluster.serving import blank_check_s
+from vastskyd.model.cluster.serving import blank_check_s, mount_point
 from vastskyd.model.errors import BusyError, DeviceError, VastskyError
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.state.needs import MountPointState, Need, Unmet
@@ -24,6 +24,7 @@ from vastskyd.transports.iscsi.volume_target import IscsiVolumes
 from vastskyd.transports.served import (
     clients,
     file_system,
+    holders,
     host_state,
     idle_units,
     mount_points,
@@ -32,6 +33,7 @@ from vastskyd.transports.served import (
     plan,
     smb_domain,
     smb_sessions,
+    sockets,
 )
 from vastskyd.transports.served.announcer import Announcement
 from vastskyd.transports.served.directory import ROOT, Applied, SettingsDirectory
@@ -55,6 +57,7 @@ class ServedVolumes:
     sys: Path = Path("/sys")
     interfaces: Callable[[], list[Interface]] = interfaces
     _announcements: dict[VolumeId, Announcement] = field(default_factory=dict, init=False)
+    _refusals: dict[VolumeId, holders.Refusal] = field(default_factory=dict, init=False)
 
     def _directory(self, volume: VolumeId) -> SettingsDirectory:
         return SettingsDirectory(self.root / volume)
@@ -283,7 +286,7 @@ class ServedVolumes:
                 if state.fault:
                     raise DeviceError(state.problem("this head"))
         if old is not None and self._needs_remount(old.volume, new):
-            await self.stop(old.volume)
+            await self._unmount_or_resume(old.volume, new)
             old = None
         if old is not None:
             outdated = plan.outdated_units(old.volume, new)
@@ -292,11 +295,34 @@ class ServedVolumes:
                 outdated = plan.units(old.volume)[1:]
             elif self._address_problem(old.volume, states):  # only its unit respects fencing
                 outdated = tuple(dict.fromkeys((*outdated, *plan.address(old.volume))))
-            await self.systemd.job("stop", outdated)
+            await self._stop_units(outdated, old.volume)
         # A user's unit that already runs is not in the namespace, and does not use the volume.
         bound = () if old is None else old.volume.serving.units
-        await self.systemd.job("stop", [each for each in new.serving.units if each not in bound])
+        await self._stop_units([each for each in new.serving.units if each not in bound], new)
         return old
+
+    async def _stop_units(self, units: Sequence[str], volume: ServedVolume) -> None:
+        users = [each for each in units if each in volume.serving.units]
+        await self.systemd.job("stop", (*units, *await sockets.of_units(users, self.systemd)))
+
+    async def _unmount_or_resume(self, old: ServedVolume, new: ServedVolume) -> None:
+        """Raises BusyError if another program uses the mount. The services then keep their former
+        settings, and are not interrupted again while that program remains."""
+        clock, refusal = asyncio.get_running_loop().time, self._refusals.get(old.volume)
+        if refusal is None or not refusal.stands(await self._holders(old), clock()):
+            try:
+                await self.stop(old)
+            except BusyError as error:
+                refusal = holders.Refusal(error, await self._holders(old), clock())
+                self._refusals[old.volume] = refusal
+            else:
+                return
+        with suppress(DeviceError):  # the next attempt repeats it
+            await self.serve(msgspec.structs.replace(old, size_bytes=new.size_bytes))
+        raise refusal.error.with_traceback(None)
+
+    async def _holders(self, volume: ServedVolume) -> frozenset[str]:
+        return await asyncio.to_thread(holders.find, mount_point(volume.name), self.proc)
 
     async def _start_iscsi(self, volume: ServedVolume) -> None:
         if volume.volume in await self._iscsi_targets():
@@ -341,7 +367,13 @@ class ServedVolumes:
                 await job("reload", [name for name, state in states.items() if state.running])
             except DeviceError as error:  # they still run, and their clients need the address
                 failures.append(error)
-        if old is not None:
+        # A service can need the space to start. Otherwise clients should not wait for the growth.
+        is_urgent = old is not None and (
+            not old.complete or old.volume.size_bytes < volume.size_bytes
+        )
+        grows_first = is_urgent or bool(volume.serving.units)
+        late_failures = await self._complete_mount(volume) if grows_first else []
+        if old is not None or volume.serving.units:
             await self.systemd.reset_failed(plan.units(volume))
         elif volume.serving.address and "index" in objects.steps(volume.objects):
             await self._start_before_index(volume)
@@ -351,11 +383,18 @@ class ServedVolumes:
         if not volume.serving.units:
             await self._start_address(volume)
         await self._restore_leases(volume)
-        # Last, so that clients do not wait for growth and for the mounts of snapshots.
-        directory.mark_started(started=True)
-        await job("reload", mount)
+        failures += late_failures if grows_first else await self._complete_mount(volume)
         if failures:
             raise failures[0]
+
+    async def _complete_mount(self, volume: ServedVolume) -> list[DeviceError]:
+        """Grows the file system, and mounts its snapshots. Returns a failure of that."""
+        self._directory(volume.volume).mark_started(started=True)
+        try:
+            await self.systemd.job("reload", plan.foundations(volume)[:1])
+        except DeviceError as error:
+            return [error]
+        return []
 
     async def _start_before_index(self, volume: ServedVolume) -> None:
         """Lets clients wait in the gateway, because TCP retries an absent address ever more slowly.
@@ -435,6 +474,7 @@ class ServedVolumes:
                 await self.withdraw_address(volume.volume)  # an isolated head's writes never end
                 raise
             await self.withdraw_address(volume.volume)
+        self._refusals.pop(volume.volume, None)
         if directory.has("steps"):
             await self.systemd.reset_failed([plan.unit("*", volume.volume)])
             directory.remove()
@@ -451,7 +491,7 @@ class ServedVolumes:
         if directory.has("announced") or not applied.complete:
             await self.withdraw_address(volume.volume)
         directory.clear_problem()
-        await self.systemd.job("stop", plan.units(volume))
+        await self._stop_units(plan.units(volume), volume)
         if not directory.has("mounted"):
             return
         reason = directory.problem() or "the volume is still mounted"

@@ -26,6 +26,11 @@ prepare_file_system() {
     [[ $output == *USAGE=filesystem* ]] || unusable "the volume contains $TYPE, which is not a file system"
     [[ $TYPE =~ $SUPPORTED ]] || unusable "the volume contains $TYPE, but heads mount only ext4, XFS and" \
         "Btrfs; mount /dev/vastsky/$NAME yourself, and copy its files to a new volume"
+    # A bind mount or a container has kept it mounted, and the services must start again.
+    if is_in_use; then
+        check_shared_superblock
+        return
+    fi
     [[ $TYPE != ext? ]] || replay_fast_commits
     local check=(fsck -T "$DEVICE" -- -p)
     [[ $TYPE != ext? ]] || check=(e2fsck -p "$DEVICE")
@@ -33,6 +38,30 @@ prepare_file_system() {
     # fsck(8): 1 and 2 mean that errors were corrected, and 4 that errors remain.
     ((!(status & 4))) || unusable "the file system needs repair with \`fsck /dev/vastsky/$NAME\`: $output"
     ((status < 4)) || fail "cannot check the file system: $output"
+}
+
+# Returns whether the file system is mounted in any namespace, or is still used after a lazy unmount.
+# Another mount then shares its superblock. Each driver lists its devices for as long as that exists.
+is_in_use() {
+    local device entry
+    device=$(realpath "$DEVICE")
+    for entry in /sys/fs/{ext4,xfs,btrfs/*/devices}/"${device##*/}"; do
+        [[ ! -e $entry ]] || return 0
+    done
+    return 1
+}
+
+# A share's durability needs `dirsync`, which a second mount cannot add to the superblock.
+check_shared_superblock() {
+    [[ -n $SMB_GROUP ]] || return 0
+    mkdir -p "$MOUNT"
+    : >"$SETTINGS/mounted"
+    must "mount the file system" mount -t "$TYPE" -o "$MOUNT_OPTIONS" "$DEVICE" "$MOUNT"
+    is_mounted "$MOUNT"
+    local options=${BASH_REMATCH[2]}
+    must "unmount $MOUNT" unmount
+    [[ ,$options, == *,dirsync,* ]] || fail "the volume is mounted elsewhere without the options" \
+        "of a share; \`findmnt /dev/vastsky/$NAME\` lists the mounts to remove"
 }
 
 # This can take hours, during which programs can write behind it. A retry begins where it failed.
@@ -106,6 +135,13 @@ grow_file_system() {
     case ${BASH_REMATCH[1]} in
     ext[34]) must "grow the file system" resize2fs "$DEVICE" ;;
     xfs) must "grow the file system" xfs_growfs -d "$MOUNT" ;;
-    btrfs) must "grow the file system" btrfs filesystem resize max "$MOUNT" ;;
+    btrfs) grow_btrfs ;;
     esac
+}
+
+# Linux refuses any size below 256 MiB, even the present one (btrfs_ioctl_resize in fs/btrfs/ioctl.c).
+grow_btrfs() {
+    local size_bytes
+    size_bytes=$(blockdev --getsize64 "$DEVICE") || fail "cannot read the volume's size"
+    ((size_bytes < 256 << 20)) || must "grow the file system" btrfs filesystem resize max "$MOUNT"
 }

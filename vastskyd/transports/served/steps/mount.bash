@@ -85,6 +85,7 @@ mount_reload() {
 mount_stop() {
     [[ -e $SETTINGS/mounted ]] || return 0
     SNAPSHOTS='' mount_versions
+    release_other_mounts
     # A snapshot keeps the mount busy for a moment.
     local pause_s
     for pause_s in 0.2 0.8 2; do

@@ -15,6 +15,7 @@ bind_units() {
         text=$(drop_in "$unit" "$previous")
         previous=$unit
         [[ ! -f $path || $(<"$path") != "$text" ]] || continue
+        [[ -f $path ]] || stop_unbound "$unit"
         : >"$changed"
         mkdir -p "${path%/*}"
         printf '%s\n' "$text" >"$path"
@@ -24,14 +25,49 @@ bind_units() {
     rm "$changed"
 }
 
+# A timer or a package's script may have started the unit since vastskyd stopped it, for example
+# during the file system check. It would keep using the files that the mount now hides.
+stop_unbound() {
+    case $(systemctl show --value --property=ActiveState "$1") in
+    inactive | failed) ;;
+    *) must "stop $1, which has started without the volume" systemctl stop "$1" ;;
+    esac
+}
+
 # drop_in UNIT PREVIOUS-UNIT. vastskyd adds the address before it starts the unit. `Before=` lets a
 # fenced head remove the address without waiting for the unit.
+#
+# No setting may give the unit a mount namespace that it would otherwise lack, because that hides
+# its mounts from the host (exec_needs_mount_namespace in systemd's src/core/execute.c).
 drop_in() {
-    local needs="vastsky-mount@$ID.service${IN_NAMESPACE:+ vastsky-net@$ID.service}"
+    local needs="vastsky-mount@$ID.service${IN_NAMESPACE:+ vastsky-net@$ID.service}" shown
+    local asked=Type,TriggeredBy,ProtectSystem,ReadOnlyPaths,BindReadOnlyPaths,PrivateMounts,PrivateNetwork
+    shown=$'\n'$(systemctl show "--property=$asked" "$1")$'\n'
     printf '%s\n' "[Unit]" "BindsTo=$needs" "After=$needs $2" "Before=vastsky-address@$ID.service" \
-        "AssertPathExists=!$SETTINGS/fenced" "[Service]" "ReadWritePaths=$MOUNT" \
-        "Environment=VASTSKY_MOUNT=$MOUNT VASTSKY_ADDRESS=${ADDRESS%/*}" \
-        ${IN_NAMESPACE:+"NetworkNamespacePath=/run/netns/$NAMESPACE"}
+        "AssertPathExists=!$SETTINGS/fenced"
+    want_sockets
+    printf '%s\n' "[Service]" "Environment=VASTSKY_MOUNT=$MOUNT VASTSKY_ADDRESS=${ADDRESS%/*}"
+    # A unit already has the intended access to an application's own path.
+    if [[ $MOUNT == /srv/vastsky/* ]] && has_setting 'ProtectSystem=strict|(Bind)?ReadOnlyPaths=[[:print:]]+'; then
+        echo "ReadWritePaths=-$MOUNT"
+    fi
+    if [[ -n $IN_NAMESPACE ]]; then
+        echo "NetworkNamespacePath=/run/netns/$NAMESPACE"
+        # Since systemd 254, a network namespace implies a mount namespace.
+        has_setting 'Private(Mounts|Network)=yes' || echo PrivateMounts=no
+    fi
     # Runs once per mount, not whenever vastskyd starts the units that are not active.
-    [[ $(systemctl show --value --property=Type "$1") != oneshot ]] || echo RemainAfterExit=yes
+    ! has_setting Type=oneshot || echo RemainAfterExit=yes
+}
+
+# has_setting PATTERN: searches the caller's `shown`, which includes what DynamicUser= implies.
+has_setting() { [[ $shown =~ $'\n'($1)$'\n' ]]; }
+
+# vastskyd stops a unit's sockets with it, so the enabled ones must also start with it.
+want_sockets() {
+    local trigger
+    has_setting 'TriggeredBy=([[:print:]]+)' || return 0
+    for trigger in ${BASH_REMATCH[2]}; do
+        [[ $trigger != *.socket || $(systemctl is-enabled "$trigger") != enabled* ]] || echo "Wants=$trigger"
+    done
 }
