@@ -15,7 +15,7 @@ import msgspec
 from vastskyd.kernel.networks import Interface, interfaces, linked_networks, networks
 from vastskyd.model.api.views.shares import ShareSession
 from vastskyd.model.cluster.object_services import LocatedVersion, ObjectService
-from vastskyd.model.cluster.serving import blank_check_s, mount_point
+from vastskyd.model.cluster.serving import blank_check_s
 from vastskyd.model.errors import BusyError, DeviceError, VastskyError
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.state.needs import MountPointState, Need, Unmet
@@ -322,7 +322,7 @@ class ServedVolumes:
         raise refusal.error.with_traceback(None)
 
     async def _holders(self, volume: ServedVolume) -> frozenset[str]:
-        return await asyncio.to_thread(holders.find, mount_point(volume.name), self.proc)
+        return await asyncio.to_thread(holders.find, volume.mount_point, self.proc)
 
     async def _start_iscsi(self, volume: ServedVolume) -> None:
         if volume.volume in await self._iscsi_targets():
