@@ -56,13 +56,14 @@ const coarseCounts = reply => ({
     used_bytes: reply.capacity_bytes - reply.free_bytes,
 });
 
-/** Returns a page of volumes. `show` is "unhealthy", "attached" or "detached". Without `sort`,
+/** Returns a page of volumes. `show` is "unhealthy", "attached", "detached" or "served". Without `sort`,
  * unhealthy volumes come first. */
 export async function volumes({ match, head, show, sort, order, after, limit = VOLUMES_PER_PAGE } = {}) {
     const filter = compact({ match: match?.trim(), head });
     const options = compact({
         limit, after, brief: true, ...filter,
         unwell: show === "unhealthy", attached: show === "attached", detached: show === "detached",
+        served: show === "served",
         ...(sort ? { sort, descending: order === "descending" } : { unwell_first: true }),
     });
     const [[found, next], [counts]] = await Promise.all([query("ListVolumes", options), query("CountVolumes", filter)]);

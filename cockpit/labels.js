@@ -49,7 +49,7 @@ const LEG_STATES = {
     failed: [_("Failed"), "bad"],
 };
 
-const SERVICE_STATES = {
+export const SERVICE_STATES = {
     serving: [_("Serving"), "good"],
     starting: [_("Starting"), "busy"],
     stopped: [_("Stopped"), "plain"],

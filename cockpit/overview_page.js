@@ -10,7 +10,7 @@ import { format, number, size, throughput } from "./format.js";
 import * as hostDialogs from "./host_dialogs.js";
 import { rebuildNotice, startAdvice } from "./host_pages.js";
 import { jobsCard } from "./job_list.js";
-import { DISK_STATES, HEALTHS, HOST_STATES, backupState, severity, shareState, storeState } from "./labels.js";
+import { DISK_STATES, HEALTHS, HOST_STATES, SERVICE_STATES, backupState, severity, shareState, storeState } from "./labels.js";
 import { toleranceText } from "./layouts.js";
 import { currentLoad } from "./load.js";
 import { isStale } from "./store.js";
@@ -122,12 +122,21 @@ function countTile(page, title, total, counts, states, footnote) {
 
 function serviceTiles({ shares, stores, backups, attached }, status) {
     const tiles = [
+        servedTile(status.service_states ?? {}),
         stateTile("shares", _("Shares"), shares.shares?.map(shareState), shares.next),
         stateTile("objects", _("Object stores"), stores.stores?.map(storeState), stores.next),
         stateTile("backups", _("Backups"), backups.volumes && backupStates(backups.volumes, status), backups.next),
         !isStale() && attached.volumes.length > 0 && ioTile(),
     ];
     return tiles.some(Boolean) && h("div", { class: "tiles", key: "services" }, tiles);
+}
+
+function servedTile(counts) {
+    const parts = Object.entries(SERVICE_STATES).filter(([state]) => counts[state] > 0).map(([state, [label, kind]]) =>
+        ({ label, kind, value: counts[state], text: number(counts[state]) }));
+    const total = parts.reduce((sum, part) => sum + part.value, 0);
+    const title = _("Served volumes");
+    return total > 0 && tile(title, link(["volumes"], { show: "served" }, title), number(total), parts, icon);
 }
 
 /** The state of each schedule or result, and of each volume that has neither. */

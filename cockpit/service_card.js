@@ -1,6 +1,6 @@
 // The card and dialogs for a volume that its host mounts: for services, a share or an object store.
 
-import { badge, banner, button, card, message, properties } from "./components.js";
+import { badge, banner, button, card, message, properties, time } from "./components.js";
 import { openDialog, withErrorReport } from "./dialog.js";
 import { h } from "./dom.js";
 import { format, number, repeatOption, splitList } from "./format.js";
@@ -18,6 +18,9 @@ const STORE_PART = /-(index|set-\d+)$/;
 export const serviceProperties = ({ service }) => service ? [
     [_("State"), badge(serviceState(service))],
     [_("Clients"), (service.address || service.kind === "iscsi") && number(service.clients)],
+    [_("Waiting for"), service.pending_unit],
+    [_("Restarts in the last hour"), service.restarts > 0 && number(service.restarts)],
+    [_("Last restart"), service.restarts > 0 && [time(service.restarted), h("div", null, message(service.restart_cause))]],
 ] : [];
 
 export const serviceProblem = ({ service }) =>

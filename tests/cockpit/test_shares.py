@@ -1,5 +1,6 @@
 """The pages of shares and mounted services, against a simulated cluster."""
 
+import asyncio
 from pathlib import Path
 
 import pytest
@@ -8,10 +9,12 @@ from tests.cockpit.commands import assert_command
 from tests.cockpit.conftest import Show
 from tests.cockpit.flow_fixtures import ACCESS, create
 from tests.model.join_fixtures import FILE, PASSWORD, edited
+from vastskyd.head.volume_services import POLL_S
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.nt_hash import nt_hash
 from vastskyd.model.units import MIB
+from vastskyd.simulator.live.cluster import LiveCluster
 from vastskyd.simulator.live.host import SimulatedHost
 
 pytestmark = pytest.mark.long
@@ -126,6 +129,28 @@ def test_mounted_services_on_the_volume_page(host: SimulatedHost, show: Show) ->
     page.click(*ACCESS)
     page.shows("Set up", "iSCSI export")
     assert serving(host, "db") is None
+
+
+def test_served_volumes_and_their_restarts(host: SimulatedHost, show: Show) -> None:
+    for name in ("db", "plain"):
+        host.do(create(name, attached="host1"))
+    request = requests.ServeMount(volume="db", mkfs=True, address="10.0.0.51/24")
+    host.do(lambda cluster: cluster.ask(request, requests.Done))
+    page = show(host).go("")
+    page.click("Served volumes")
+    page.shows("10.0.0.51/24", "Serving", "Restarts in the last hour")
+    page.hides("plain", css="table")
+    host.do(crash_three_times)
+    page.find("tr", "Serving3")
+    page.click("db")
+    page.find("dl div", "Restarts in the last hour3")
+    page.shows("ended, and systemd restarted it")
+
+
+async def crash_three_times(cluster: LiveCluster) -> None:
+    await asyncio.sleep(3 * POLL_S)  # in simulated time, until the head has seen them run
+    (steps,) = cluster.world.hosts["host1"].kernel.steps.values()
+    steps.restarts += 3
 
 
 def test_a_share_in_a_domain(host: SimulatedHost, show: Show, tmp_path: Path) -> None:

@@ -66,6 +66,7 @@ async def test_each_host_serves_what_it_knows(cluster: SimCluster) -> None:
     assert 0 < of(found["h1"], "vastsky_standby_age_seconds", volume="s")[0] < 100
     assert success == [(await status_of(cluster)).last_success_s]
     assert of(found["h1"], "vastsky_service_clients", kind="iscsi", **ids) == [0]
+    assert of(found["h1"], "vastsky_service_recent_restarts", **ids) == [0]
     assert of(found["h1"], "vastsky_disks", state="missing") == [1]
     assert of(found["h2"], "vastsky_volume_written_bytes_total", **ids) == [8192]
     assert of(found["s2"], "vastsky_disk_io_now", disk="/dev/disk/by-id/s2-0") == [3]

@@ -368,8 +368,16 @@ def test_the_steps_use_only_variables_that_are_set(tmp_path):
         ("ActiveState=reloading MainPID=7", UnitState(True, pid=7)),
         ("ActiveState=activating SubState=start", UnitState(starting=True)),
         ("ActiveState=active MainPID=7 NRestarts=2", UnitState(True, pid=7, restarts=2)),
-        ("SubState=auto-restart Result=signal", UnitState(failure="is restarting (signal)")),
-        ("ActiveState=failed Result=timeout", UnitState(failure="has failed (timeout)")),
+        ("ActiveState=activating Result=success NRestarts=1", UnitState(starting=True, restarts=1)),
+        ("ActiveState=deactivating Result=watchdog", UnitState(starting=True, result="watchdog")),
+        (
+            "SubState=auto-restart Result=signal",
+            UnitState(failure="is restarting (signal)", result="signal"),
+        ),
+        (
+            "ActiveState=failed Result=timeout",
+            UnitState(failure="has failed (timeout)", result="timeout"),
+        ),
         ("ActiveState=inactive LoadState=not-found", UnitState(failure="does not exist")),
         ("ActiveState=inactive LoadState=masked", UnitState(failure="is masked")),
     ],

@@ -4,6 +4,8 @@ from tools.mutants.mutant import mutant
 
 _RULE = "vastskyd/manager/rules/attachment/moves.py"
 _STATE = "vastskyd/manager/rules/attachment/move_state.py"
+_SERVICES = "vastskyd/head/volume_services.py"
+_SLOW = "tests/sim/test_slow_services.py::test_"
 _TESTS = "tests/sim/test_moves.py::test_"
 _MATRIX = "tests/sim/test_move_matrix.py::test_move_ends_with_a_running_service"
 
@@ -56,5 +58,19 @@ MUTANTS = (
         _STATE,
         (" and status.report.boot_id == silence.boot_id", ""),
         f"{_TESTS}real_crashes_do_not_delay_the_next_failover",
+    ),
+    mutant(
+        "service-change-waits-for-hung-unit",
+        "new settings wait for the start of the unit that they remove",
+        _SERVICES,
+        ("self._goal.served != wanted and step is not None", "False"),
+        f"{_SLOW}new_settings_do_not_wait_for_a_hung_unit",
+    ),
+    mutant(
+        "service-change-interrupts-fsck",
+        "new settings stop a file system check",
+        _SERVICES,
+        (" and not step.is_mount", ""),
+        f"{_SLOW}new_settings_wait_for_a_file_system_check",
     ),
 )

@@ -254,7 +254,7 @@ class VolumeServer:
             if not services.is_mount:
                 exports.append(services.problem)
             elif volume not in self._found and (spec is None or spec.serving is None):
-                mounts.append(services.problem)
+                mounts.append(services.slow_stop or services.problem)
         return {
             "volumes are not served by iSCSI": "; ".join(filter(None, exports)),
             "volumes that are no longer served stay mounted": "; ".join(filter(None, mounts)),

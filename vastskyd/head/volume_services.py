@@ -1,24 +1,32 @@
 """Runs the services of one served volume in a task of its own, so that it delays no other."""
 
 import asyncio
+import itertools
 import logging
 import math
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
 import msgspec
 
 from vastskyd.head.planning.serving import ServiceGoal, claims, is_draining, lacks_space, needs_stop
+from vastskyd.head.services.restarts import RecentRestarts
 from vastskyd.model.cluster.object_services import GatewayReport
 from vastskyd.model.cluster.stores import foreign_cause
 from vastskyd.model.errors import TEXT_LENGTH_MAX, BusyError, LateError, VastskyError
 from vastskyd.model.ids import VolumeId
-from vastskyd.model.state.reported_state import ServiceReport
+from vastskyd.model.state.reported_state import SLOW_START_S, ServiceReport
 from vastskyd.ports.host import Clock
 from vastskyd.ports.tasks import cancel_all
 from vastskyd.ports.unexpected_errors import as_vastsky_error
-from vastskyd.ports.volume_target import CommonFaultError, ServedVolume, ServiceStatus, VolumeTarget
+from vastskyd.ports.volume_target import (
+    CommonFaultError,
+    PendingStep,
+    ServedVolume,
+    ServiceStatus,
+    VolumeTarget,
+)
 
 log = logging.getLogger(__name__)
 
@@ -28,6 +36,8 @@ RETRY_FIRST_S = 1.0
 RETRY_MAX_S = 60.0
 # How many starts must fail before the volume may move, and how long a run resets that count.
 STARTS_MIN, STABLE_S = 3, 60.0
+# Asking what a start waits for costs a process, and a failover has many starts.
+_POLLS_PER_PENDING = 2
 # Clocks are rounded, and a pause of zero would repeat the pass at once.
 _PAUSE_MIN_S = 0.01
 
@@ -103,7 +113,13 @@ class VolumeServices:
         self._retry_s = 0.0
         self._starts = _FailedStarts()
         self._is_starting = False
-        self._running_s, self._restarts = math.inf, 0
+        self._running_s = math.inf
+        # `ServiceStatus.restarts` of the last poll. An earlier vastskyd has judged the first value.
+        self._restarts = 0 if present is None else math.inf
+        self._recent = RecentRestarts()
+        # Since when a start or stop has had no result, and the unit that it waits for. If a call is
+        # cancelled or late, systemd continues its job, and the next call waits for the same.
+        self._waiting_s, self._pending = math.inf, ""
         self._error: VastskyError | None = None
         self._poll_problem = ""
         self._published: tuple[object, ...] = ()
@@ -129,6 +145,12 @@ class VolumeServices:
         ends = "its units end right after their start" if self._starts.failing_s else ""
         failure = failure or self._status.problem or self._goal.refusal or ends
         return (failure or self._status.idle)[:TEXT_LENGTH_MAX]
+
+    @property
+    def slow_stop(self) -> str:
+        """Names the unit that has kept the volume mounted for minutes; empty if there is none."""
+        is_slow = self._goal.served is None and self._pending and self._has_waited_long()
+        return f"{self._pending} has not stopped yet" if is_slow else ""
 
     @property
     def stops_with_clients(self) -> bool:
@@ -173,13 +195,31 @@ class VolumeServices:
             starting=self._status.starting or (is_trying and bool(self.problem)),
             failing_s=self._starts.failing_s,
             idle=bool(self.problem) and self.problem == self._status.idle[:TEXT_LENGTH_MAX],
+            restarts=self._recent.report(self._clock.monotonic_s()),
+            pending=self._pending,
+            slow_start=self._is_start_slow() and not (self._status.ready and is_current),
         )
+
+    def _is_start_slow(self) -> bool:
+        """The check of a blank volume is known to take long, and a failure is already reported."""
+        served = self._goal.served
+        if served is None or (served.serving.mount and served.serving.mount.if_blank):
+            return False
+        has_failed = self._error is not None and not isinstance(self._error, LateError)
+        return self._has_waited_long() and not has_failed
+
+    def _has_waited_long(self) -> bool:
+        return self._clock.monotonic_s() >= self._waiting_s + SLOW_START_S
+
+    def _end_wait(self) -> None:
+        self._waiting_s, self._pending = math.inf, ""
 
     def set_goal(self, goal: ServiceGoal) -> None:
         """Sets the goal. A goal that takes the volume from its clients cancels the work in
         progress, which may be waiting for I/O, and which must not start a step after the head was
         fenced. So does a gateway's new configuration, because the gateway may be waiting for a
-        former head. So does skipping the check for data, which can take hours."""
+        former head. So does skipping the check for data, which can take hours. For other
+        changes, see `_watch`."""
         old, self._goal = self._goal, goal
         if goal == old and self._task is not None:
             return
@@ -191,13 +231,18 @@ class VolumeServices:
             self._error, self._starts = None, _FailedStarts()
         self._failures, self._retry_s = 0, 0.0
         self._wakeup.set()
+        if (goal.served is None) != (old.served is None) or goal.withdrawn:
+            self._end_wait()
         ends = old.served is not None and goal.served is None
         if old.served and goal.served and goal.served.ends_blank_check(old.served):
             ends = True
         if self._task is None or ends or is_rerouted or (goal.withdrawn and not old.withdrawn):
-            if self._task is not None:
-                self._task.cancel()
-            self._task = asyncio.create_task(self._run(self._task), name=f"serve {self._volume}")
+            self._replace_task()
+
+    def _replace_task(self) -> None:
+        if self._task is not None:
+            self._task.cancel()
+        self._task = asyncio.create_task(self._run(self._task), name=f"serve {self._volume}")
 
     async def close(self) -> None:
         """Stops the task. The volume stays served."""
@@ -238,8 +283,11 @@ class VolumeServices:
             if goal == self._goal:
                 self._error = error.with_traceback(None)
                 self._back_off()
+            if not isinstance(error, LateError):
+                self._end_wait()
         else:
             self._error = None
+            self._end_wait()
 
     def _back_off(self) -> None:
         self._failures += 1
@@ -290,6 +338,8 @@ class VolumeServices:
             return
         if self._error is None:  # a retry logs only a different error
             log.info("volume %s: %s", self._volume, self._describe_start(wanted))
+        if self._present is not None:
+            self._recent.forget({*self._present.serving.units} - {*wanted.serving.units})
         self._is_known, self._applied = False, None
         self._versions |= _version_devices(wanted)
         self.claims |= claims(wanted)
@@ -311,7 +361,8 @@ class VolumeServices:
         self._is_starting = True
         self._publish()
         try:
-            return await self._target.serve(wanted)
+            with self._watching(wanted):
+                return await self._target.serve(wanted)
         except Exception as error:
             self._versions = _version_devices(wanted)  # the others are removed by force
             self._status = msgspec.structs.replace(self._status, starting=False)
@@ -322,6 +373,50 @@ class VolumeServices:
             raise
         finally:
             self._is_starting = False
+
+    @contextmanager
+    def _watching(self, wanted: ServedVolume | None) -> Iterator[None]:
+        """Surrounds a call that waits for systemd, whose jobs need not have a timeout."""
+        self._recent.pause()
+        self._waiting_s = min(self._waiting_s, self._clock.monotonic_s())
+        watch = asyncio.create_task(self._watch(wanted), name=f"watch {self._volume}")
+        try:
+            yield
+        finally:
+            watch.cancel()
+
+    async def _watch(self, wanted: ServedVolume | None) -> None:
+        """Reports the unit that the call waits for, and stops waiting if the goal has changed. That
+        stops the unit only if the new settings require it. The mount is always awaited, because
+        they could interrupt fsck or mkfs."""
+        caller = self._task
+        for polls in itertools.count(1):
+            await self._clock.sleep(POLL_S)
+            if self._goal.served == wanted and polls % _POLLS_PER_PENDING:
+                continue
+            step = await self._ask_pending()
+            if self._task is not caller:
+                return
+            self._pending = "" if step is None else step.unit
+            self._publish()
+            if self._goal.served != wanted and step is not None and not step.is_mount:
+                log.info("volume %s has changed; no longer waiting for %s", self._volume, step.unit)
+                self._replace_task()
+                return
+
+    async def _ask_pending(self) -> PendingStep | None:
+        try:
+            return await self._target.pending(self._volume)
+        except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
+            log.debug("%s", as_vastsky_error(f"serving volume {self._volume}", raised).message)
+            return None
+
+    def _count_restarts(self) -> None:
+        """Units may end without a fault of theirs while writes wait, and in a shutdown."""
+        if self._applied is None or self._applied != self._goal.served or not self._may_start():
+            self._recent.pause()
+        else:
+            self._recent.observe(self._status, self._clock.monotonic_s(), self._clock.now_s())
 
     def _count_failure(self, now_s: float) -> None:
         """Judges the last start by a poll."""
@@ -362,7 +457,8 @@ class VolumeServices:
     async def _stop(self, present: ServedVolume) -> None:
         self._is_known, self._applied, self._applied_digest = False, None, ""
         try:
-            await self._target.stop(present)
+            with self._watching(self._goal.served):
+                await self._target.stop(present)
         finally:
             self._versions = frozenset()
         self._is_known = True
@@ -385,6 +481,7 @@ class VolumeServices:
         else:
             self._poll_problem = ""
             self._count_failure(self._clock.monotonic_s())
+            self._count_restarts()
         # Each change wakes up the manager, so those below 1% are reported less often.
         space, now_s = self._status.space, self._clock.monotonic_s()
         if now_s >= self._space_due_s or abs(space[1] - self._space[1]) > sum(space) // 100:
@@ -392,7 +489,7 @@ class VolumeServices:
         self._publish()
 
     def _publish(self) -> None:
-        state = (self.report(), self._versions, self.is_busy)
+        state = (self.report(), self._versions, self.is_busy, self.slow_stop)
         if state != self._published:
             self._published = state
             self._changed()

@@ -1,5 +1,8 @@
 """Defines what an attachment remembers of a volume's earlier heads."""
 
+from collections.abc import Mapping
+from typing import ClassVar
+
 from vastskyd.model.ids import NodeId
 from vastskyd.model.record import PointInTime, SparseRecord
 
@@ -32,7 +35,9 @@ class Silence(SparseRecord):
 
 class MoveHistory(SparseRecord):
     """Passes from each attachment to the next, until the volume is detached. It only guides the
-    choice of heads, so an older manager may drop it."""
+    choice of heads and limits events, so an older manager may drop it."""
+
+    ADDED: ClassVar[Mapping[str, int]] = {"restarted_s": 8}
 
     attempts: tuple[FailedAttempt, ...] = ()
     """In the order of the heads' first failures. They are forgotten after a stable run."""
@@ -41,3 +46,5 @@ class MoveHistory(SparseRecord):
     """The digest of the settings with which the services have last run."""
     refused_s: PointInTime | None = None
     """When the volume could not leave its head, because it was in use."""
+    restarted_s: PointInTime | None = None
+    """The time of the last restart of its services that has become an event."""

@@ -57,6 +57,27 @@ class ServedVolume(msgspec.Struct, frozen=True):
         return bool(before and now and before.if_blank and now.create and not now.if_blank)
 
 
+class Interruption(msgspec.Struct, frozen=True):
+    """A step that has ended, or that systemd has restarted."""
+
+    unit: str = ""
+    """Empty if another program has undone a step, as by removing the iSCSI target."""
+    restarts: int = 0
+    """How often systemd has restarted it since anything else last started it. `serve` may reset
+    this."""
+    running: bool = False
+    cause: str = ""
+    """How it has ended; empty if it runs or is starting."""
+
+
+class PendingStep(msgspec.Struct, frozen=True):
+    """A unit that systemd is starting, reloading or stopping."""
+
+    unit: str
+    is_mount: bool = False
+    """Whether it is the step that checks, creates, grows and mounts the file system."""
+
+
 class ServiceStatus(msgspec.Struct, frozen=True):
     mounted: bool = False
     ready: bool = False
@@ -75,11 +96,15 @@ class ServiceStatus(msgspec.Struct, frozen=True):
     """Whether a step is still starting, as during a file system check or a database's recovery."""
     stopped: bool = False
     """Whether a step has failed or ended, for a reason other than the volume's contents."""
-    restarts: int = 0
-    """How often systemd itself has restarted the running steps."""
+    interruptions: tuple[Interruption, ...] = ()
     idle: str = ""
     """Why a user's units serve nobody although they have started. It is only reported, because
     neither a restart nor another head would help."""
+
+    @property
+    def restarts(self) -> int:
+        """How often systemd itself has restarted the running steps."""
+        return sum(each.restarts for each in self.interruptions if each.running)
 
 
 class CommonFaultError(DeviceError):
@@ -94,6 +119,10 @@ class VolumeTarget(Protocol):
     async def status(self, volume: VolumeId) -> ServiceStatus:
         """Returns the state of a served volume, and announces its address again. This does not
         access the volume."""
+
+    async def pending(self, volume: VolumeId) -> PendingStep | None:
+        """Returns the unit that a `serve` or `stop` in progress waits for, if any. This changes
+        nothing, and does not access the volume."""
 
     async def initiators(self, volume: VolumeId) -> tuple[str, ...]:
         """Returns the connected clients: iSCSI initiator names, or the addresses that have a TCP

@@ -4,6 +4,7 @@ import sys
 from functools import partial
 
 import click
+import msgspec
 from msgspec.structs import replace
 
 from vastskyd.cli.connect import ask_local, connect
@@ -119,6 +120,7 @@ def _show(view: views.ClusterStatus, local: views.LocalView) -> None:
         ("Nodes", f"{view.nodes_online} of {view.nodes} online"),
         ("Disks", f"{view.disks_online} of {view.disks} online"),
         ("Volumes", _volumes(view)),
+        ("Services", _services(view.service_states)),
         ("No backup", f"{lacking} of {view.volumes} volumes" if lacking else ""),
         ("Tolerance", _tolerance(view)),
         (
@@ -161,6 +163,15 @@ def _unusable(view: views.ClusterStatus) -> str:
 def _volumes(view: views.ClusterStatus) -> str:
     single = f"; {view.volumes_single} with a single copy" if view.volumes_single else ""
     return f"{view.count_healthy()} of {view.volumes} healthy{single}"
+
+
+def _services(states: views.ServiceStates | None) -> str:
+    counts = {} if states is None else msgspec.structs.asdict(states)
+    if not (total := sum(counts.values())):
+        return ""
+    serving = counts.pop("serving")
+    others = ", ".join(f"{count} {state}" for state, count in counts.items() if count)
+    return f"{serving} of {total} serving" + (f"; {others}" if others else "")
 
 
 def _tolerance(view: views.ClusterStatus) -> str:

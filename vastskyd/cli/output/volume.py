@@ -25,6 +25,11 @@ _VERDICT_COLUMNS = (
     Column("CONTIGUOUS", spare=3), Column("REASON", least=20),
 )  # fmt: skip
 _SERVICE_TITLES = {ServiceKind.SHARE: "Share", ServiceKind.STORE: "Object store"}
+_SERVICE_COLUMNS = (
+    Column("VOLUME"), Column("KIND", spare=4), Column("HEAD"), Column("STANDBY", spare=5),
+    Column("ADDRESS", spare=2), Column("STATE"), Column("RESTARTS", spare=1),
+    Column("UNITS", spare=3), Column("MESSAGE", least=24),
+)  # fmt: skip
 _SNAPSHOT_COLUMNS = (
     Column("SNAPSHOT"), Column("CREATED", spare=1), Column("SIZE", spare=3),
     Column("CREATOR", spare=2), Column("DEVICE"),
@@ -149,7 +154,7 @@ def _show_segments(view: views.VolumeView) -> None:
 def service_properties(view: views.VolumeView) -> tuple[tuple[str, str], ...]:
     service = view.service
     if service is None or service.kind is ServiceKind.ISCSI:
-        return (("iSCSI address", view.served_address),)
+        return (("iSCSI address", view.served_address), ("Restarts", _restarts(service)))
     clients = f", {service.clients} client{'' if service.clients == 1 else 's'}"
     state = paint(service.state) + (clients if service.clients else "")
     return (
@@ -161,9 +166,35 @@ def service_properties(view: views.VolumeView) -> tuple[tuple[str, str], ...]:
         ("Address", service.address),
         ("Host network", "yes" if service.host_network else ""),
         ("Gateway", service.gateway),
+        ("Waiting for", service.pending_unit),
+        ("Restarts", _restarts(service)),
         ("Problem", service.problem),
         ("Last change", service.undone and f"undone: {service.undone}"),
     )
+
+
+def _restarts(service: views.ServiceView | None) -> str:
+    if service is None or not service.restarts:
+        return ""
+    last = f"{format_time(service.restarted_s)}: {service.restart_cause}"
+    return f"{service.restarts} in the last hour; most recently {last}"
+
+
+def print_services(found: views.VolumeList) -> None:
+    rows = [_service_row(each, each.service) for each in found.volumes if each.service]
+    print_table(_SERVICE_COLUMNS, rows)
+
+
+def _service_row(view: views.VolumeView, service: views.ServiceView) -> tuple[str, ...]:
+    """The lists contain no spaces, because scripts split rows there."""
+    standby = ",".join(each for each in view.standby if each != view.head)
+    restarts = "" if service.restarts is None else str(service.restarts)
+    waiting = service.pending_unit and f"waiting for {service.pending_unit}"
+    return (
+        view.name, service.kind, view.head, standby, service.address.partition("/")[0],
+        paint(service.state), restarts, ",".join(service.units),
+        service.problem or waiting or service.restart_cause,
+    )  # fmt: skip
 
 
 def print_snapshots(snapshots: Iterable[tuple[str, views.SnapshotView]]) -> None:

@@ -41,7 +41,7 @@ from vastskyd.manager.state.lost_legs import (
     unseen_disks_advice,
 )
 from vastskyd.manager.state.pools import pool_report
-from vastskyd.manager.state.services import mount_problem, service_report
+from vastskyd.manager.state.services import mount_problem, pending_unit, service_report
 from vastskyd.manager.state.space import sector_sizes
 from vastskyd.manager.state.space.leg_placement import replacement_shortage
 from vastskyd.manager.state.space.pool_growth import stall_note
@@ -168,7 +168,9 @@ def _unfinished_move(context: PlanningContext, volume: Volume) -> str:
         if volume.serving is None or (report and (report.ready or mount_problem(context, volume))):
             return ""
     step = _MOVE_STEPS[on.state]
-    if on.state is not AttachmentState.ATTACHED and status and status.message:
+    if unit := pending_unit(context, volume):
+        step += f" (waiting for {unit})"
+    elif on.state is not AttachmentState.ATTACHED and status and status.message:
         step += f" ({assembly_message(context, volume, status)})"
     return f"it is not served on {move.target} yet: {step}"
 

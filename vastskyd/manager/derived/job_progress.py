@@ -26,6 +26,7 @@ from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.extension import Progress
 from vastskyd.manager.state.leg_status import leg_statuses, required_segments, volume_status
 from vastskyd.manager.state.pools import has_metadata, is_growing, pool_report
+from vastskyd.manager.state.services import pending_unit
 from vastskyd.manager.state.space.marks import new_legs, targets_of
 from vastskyd.manager.state.space.reserve import evacuation_shortage
 from vastskyd.manager.state.waits import Copying, Lack, Obstacle, Outage, Waiting, joined
@@ -198,6 +199,8 @@ def head_obstacle(context: PlanningContext, volume: Volume) -> str:
             )
         case AttachmentState.FENCING:
             return _fencing(context, volume, attachment.epoch)
+        case AttachmentState.DETACHING if unit := pending_unit(context, volume):
+            return kind(f"waiting for {unit} to stop on {head}, for volume {volume.name}{detail}")
         case AttachmentState.DETACHING | AttachmentState.UNFENCED:
             return kind(f"waiting for {head} to remove the devices of volume {volume.name}{detail}")
     if attachment.state is AttachmentState.ATTACHING or is_interrupted(context, volume):
@@ -298,7 +301,9 @@ def attachment_progress(context: PlanningContext, job: Job, volume: Volume) -> P
         if on.then:
             return 0, waiting_for_head(context, volume, f"detach volume {volume.name}")
         if on.due_s and volume.serving and on.state is AttachmentState.ATTACHED:
-            return 0, waiting_for_head(context, volume, Obstacle("start the volume's services"))
+            unit = pending_unit(context, volume)
+            action = "start the volume's services" + (f" ({unit} is starting)" if unit else "")
+            return 0, waiting_for_head(context, volume, Obstacle(action))
     is_fencing = on is not None and on.state is AttachmentState.FENCING
     if on and is_fencing and (source := awaited_source(context, volume, on.epoch)):
         return 0, _waiting_for_source(context, job, volume, source)

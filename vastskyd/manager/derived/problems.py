@@ -21,6 +21,7 @@ from vastskyd.manager.derived.protection import (
     managers_in_one_rack,
     without_failover,
 )
+from vastskyd.manager.derived.service_problems import service_problems
 from vastskyd.manager.derived.space import Spaces, lack_of_reserve, lack_of_space
 from vastskyd.manager.derived.stalls import stalled_jobs, unscrubbed_volumes, unstable_legs
 from vastskyd.manager.derived.standby_heads import unready_heads
@@ -513,6 +514,7 @@ def volume_problems(
             ' not reach its files; follow "Resetting all permissions" in the manual'
         )
         yield problem(ProblemKind.SHARE_ACLS_OUTDATED, message)
+    yield from service_problems(context, volume)
     yield from (each for each in volume_errors(context, volume) if each.subject == volume.id)
     for each in damage_notes(context, volume):
         yield problem(ProblemKind.LEG_DAMAGED, each)

@@ -22,8 +22,13 @@ SERVICE_CLIENTS = Metric(
 )
 USED = Metric("vastsky_service_used_bytes", "The used space of a share or served mount", _SERVICE)
 FREE = Metric("vastsky_service_free_bytes", "The free space of a share or served mount", _SERVICE)
+RESTARTS = Metric(
+    "vastsky_service_recent_restarts",
+    "How often systemd or the present head has restarted the services in the last hour",
+    _SERVICE,
+)
 
-METRICS = (SERVICE_STATE, SERVICE_CLIENTS, USED, FREE)
+METRICS = (SERVICE_STATE, SERVICE_CLIENTS, USED, FREE, RESTARTS)
 
 _Row = tuple[tuple[str, ...], ServiceState, ServiceReport]
 
@@ -37,7 +42,8 @@ def service_metrics(look: Callable[[], PlanningContext]) -> Steps:
             state = service_state(context, volume)
             report = service_report(context, volume) or ServiceReport()
             is_healthy = state in (ServiceState.SERVING, ServiceState.STOPPED)
-            some = healthy if is_healthy and not report.is_nearly_full else unhealthy
+            is_notable = report.is_nearly_full or (report.restarts and report.restarts.count)
+            some = healthy if is_healthy and not is_notable else unhealthy
             if len(some) < SERIES_MAX:
                 some.append(((volume.name, volume.id, volume.serving.kind.value), state, report))
         if (volume is not None or number % _VOLUMES_PER_STEP == 0) and (yield None):
@@ -48,3 +54,5 @@ def service_metrics(look: Callable[[], PlanningContext]) -> Steps:
     known = [(labels, each) for labels, _, each in shown if each.used_bytes or each.free_bytes]
     yield Family(USED, ((labels, each.used_bytes) for labels, each in known))
     yield Family(FREE, ((labels, each.free_bytes) for labels, each in known))
+    counted = ((labels, each.restarts.count) for labels, _, each in shown if each.restarts)
+    yield Family(RESTARTS, counted)

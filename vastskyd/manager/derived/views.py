@@ -46,6 +46,7 @@ from vastskyd.manager.state.context import (
     placement_policy,
 )
 from vastskyd.manager.state.encryption import allows_transport
+from vastskyd.manager.state.services import service_state
 from vastskyd.manager.state.space.capacity import explain_volume
 from vastskyd.manager.state.space.disk_classes import check_class
 from vastskyd.manager.state.space.geometry import wanted_geometry
@@ -79,6 +80,7 @@ from vastskyd.model.api.views import (
     NodeStates,
     NodeView,
     Placement,
+    ServiceStates,
     VolumeHealths,
 )
 from vastskyd.model.cluster.disks import Disk, DiskState, ExtentState
@@ -152,7 +154,13 @@ def show_status(context: PlanningContext, request: ShowStatus) -> ClusterStatus:
         allow_unencrypted_transports=allows_transport(cluster, Transport.ISCSI),
         volumes_over_iscsi=transports[Transport.ISCSI],
         volumes_over_nvme=transports[Transport.NVME],
+        service_states=_count_services(context),
     )
+
+
+def _count_services(context: PlanningContext) -> ServiceStates:
+    served = (context.records.volumes[each] for each in context.records.indexes.served)
+    return ServiceStates(**Counter(service_state(context, each).value for each in served))
 
 
 def _count_nodes(context: PlanningContext) -> NodeStates:

@@ -55,7 +55,12 @@ from vastskyd.model.device_names import volume_device
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
 from vastskyd.model.segment_layout import leg_data_length
-from vastskyd.model.state.reported_state import LegCondition, LegStatus, ServiceReport
+from vastskyd.model.state.reported_state import (
+    LegCondition,
+    LegStatus,
+    ServiceReport,
+)
+from vastskyd.model.state.restarts import RestartReport
 
 
 def list_volumes(context: PlanningContext, request: ListVolumes) -> VolumeList:
@@ -137,6 +142,7 @@ def _filter(context: PlanningContext, request: ListVolumes) -> _IsWanted:
         return (
             part in name.casefold()
             and (backed_up is None or volume in backed_up)
+            and (not request.served or volume in context.records.indexes.served)
             and (unwell is None or volume in unwell)
             and (not by_attachment or (volume in attached) != request.detached)
             and (not tagged or all(volume in each for each in tagged))
@@ -244,6 +250,7 @@ def count_volumes(context: PlanningContext, request: CountVolumes) -> VolumeCoun
         unwell=len(unwell),
         attached=len(attached),
         detached=len(found) - len(attached),
+        served=sum(each in found for each in context.records.indexes.served),
     )
 
 
@@ -447,6 +454,7 @@ def service_view(context: PlanningContext, volume: Volume) -> ServiceView | None
     if serving is None:
         return None
     report = service_report(context, volume) or ServiceReport()
+    restarts = report.restarts or RestartReport()
     return ServiceView(
         kind=serving.kind,
         state=service_state(context, volume),
@@ -460,4 +468,8 @@ def service_view(context: PlanningContext, volume: Volume) -> ServiceView | None
         host_network=serving.host_network,
         mount_options=serving.mount_options,
         undone=volume.remount.failure if volume.remount else "",
+        restarts=None if report.restarts is None else restarts.count,
+        restarted_s=restarts.time_s,
+        restart_cause=restarts.cause,
+        pending_unit=report.pending,
     )

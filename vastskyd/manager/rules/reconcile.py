@@ -14,7 +14,11 @@ from vastskyd.manager.rules.attachment.hand_over import begin_hand_overs
 from vastskyd.manager.rules.attachment.move_state import FALSE_ALARMS_MAX, extended_delay_s
 from vastskyd.manager.rules.attachment.moves import fail_over, follow_moves
 from vastskyd.manager.rules.attachment.outdated_legs import accept_outdated_legs
-from vastskyd.manager.rules.attachment.services import record_file_systems, settle_remounts
+from vastskyd.manager.rules.attachment.services import (
+    record_file_systems,
+    record_restarts,
+    settle_remounts,
+)
 from vastskyd.manager.rules.attachment.states import follow_attachments
 from vastskyd.manager.rules.attachment.unreadable_sources import suspend_failed_rebuilds
 from vastskyd.manager.rules.attachment.uses import follow_shared_attach_jobs, follow_uses
@@ -191,7 +195,7 @@ _RULES: _Table = {
         begin_hand_overs,
         follow_shared_attach_jobs,
     ),
-    Phase.SERVICES: (record_file_systems, settle_remounts),
+    Phase.SERVICES: (record_file_systems, settle_remounts, record_restarts),
     Phase.LEGS: (
         follow_marks,
         replace_lost_legs,

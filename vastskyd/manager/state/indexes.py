@@ -59,6 +59,7 @@ _SETS: Final[dict[type, dict[str, Callable[[Any], object]]]] = {
         "outside_class": attrgetter("outside_class"),
         "lost_standby": attrgetter("lost_standby"),
         "needs_sources": attrgetter("needs_sources"),
+        "served": attrgetter("serving"),
     },
 }
 """The sets of IDs, each with the condition for its members."""
@@ -104,7 +105,7 @@ class Indexes:
     `store_parts` holds the volumes of each object store, and `auto_legs` those with that setting.
     `outside_class` holds the volumes with legs on disks of another class, and `crowded` those with
     `crowded_racks`, by that number, class and sector size.
-    `lost_standby` and `needs_sources` are flags of volumes.
+    `lost_standby` and `needs_sources` are flags of volumes, and `served` holds those with services.
     `tagged` holds the volumes by label, label key, identity, and `@NAME` of each manual snapshot.
     `single` counts the volumes with one copy, and `deletions` the deleted extents. `shapes` counts
     the volumes by layout and number of legs, and `volume_bytes` adds up their sizes.
@@ -119,6 +120,7 @@ class Indexes:
     outside_class: frozenset[VolumeId]
     lost_standby: frozenset[VolumeId]
     needs_sources: frozenset[VolumeId]
+    served: frozenset[VolumeId]
     crowded: dict[tuple[int, str, int], frozenset[VolumeId]]
     disks_of: dict[NodeId, frozenset[DiskId]]
     attached_on: dict[NodeId, frozenset[VolumeId]]

@@ -7,6 +7,7 @@ from vastskyd.manager.state.leg_status import volume_status
 from vastskyd.model.cluster.records import Attachment, AttachmentState, Volume, VolumeState
 from vastskyd.model.cluster.serving import ServiceState
 from vastskyd.model.state.reported_state import ServiceReport
+from vastskyd.model.state.restarts import RestartReport
 
 
 def service_report(context: PlanningContext, volume: Volume) -> ServiceReport | None:
@@ -55,6 +56,16 @@ def mount_problem(context: PlanningContext, volume: Volume) -> str:
     if volume.serving is None or volume.serving.mount is None or volume.attachment is None:
         return ""
     return (service_report(context, volume) or ServiceReport()).problem
+
+
+def pending_unit(context: PlanningContext, volume: Volume) -> str:
+    """Returns the unit whose start or stop the head has been waiting for; empty if none."""
+    return (service_report(context, volume) or ServiceReport()).pending
+
+
+def restart_log(restarts: RestartReport) -> str:
+    """Returns the command that shows why the services were last restarted."""
+    return f"`journalctl -u {restarts.unit or 'vastskyd'}`"
 
 
 def how_to_detach(volume: Volume) -> str:

@@ -399,6 +399,21 @@ class ProblemKind(StrEnum):
         " log in to its domain. It keeps retrying.",
         phrases=("is not served on",),
     )
+    SERVICE_UNSTABLE = Row(
+        "service-unstable",
+        Severity.WARNING,
+        Remedy.SERVICES,
+        "The services of a volume were restarted three times within an hour, by systemd or by the"
+        " head. The warning ends an hour after the last restart, or when the volume moves.",
+        phrases=("keep being restarted on",),
+    )
+    SERVICE_START_SLOW = Row(
+        "service-start-slow",
+        Severity.WARNING,
+        Remedy.SERVICES,
+        "The services of a volume have been starting for three minutes. The head keeps waiting.",
+        phrases=("have been starting on",),
+    )
     SHARE_ACLS_OUTDATED = Row(
         "share-acls-outdated",
         Severity.WARNING,

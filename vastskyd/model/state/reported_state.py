@@ -23,11 +23,14 @@ from vastskyd.model.record import Duration, PointInTime, SparseRecord
 from vastskyd.model.state.backup_state import BackupsReportedState
 from vastskyd.model.state.needs import ReadinessReport
 from vastskyd.model.state.reliance import Stage
+from vastskyd.model.state.restarts import RestartReport
 from vastskyd.model.state.route_faults import RouteFault
 from vastskyd.model.state.use_state import UseStatus
 
 BAD_BLOCK_LOG = "bad-block-log"
 ALIGNMENT_CHECK = "alignment-check"
+# Twice the default timeout of systemd, so only a unit that may take longer is reported.
+SLOW_START_S = 180.0
 
 
 class DiskCondition(StrEnum):
@@ -353,6 +356,9 @@ class ServiceReport(SparseRecord):
         "starting": 7,
         "failing_s": 7,
         "idle": 7,
+        "restarts": 8,
+        "pending": 8,
+        "slow_start": 8,
     }
 
     mounted: bool = False
@@ -390,6 +396,12 @@ class ServiceReport(SparseRecord):
     the starts have failed, or 0 before the third."""
     idle: bool = False
     """Whether `problem` is that of `ServiceStatus.idle`, which does not affect moves."""
+    restarts: RestartReport | None = None
+    """None before 0.10.0."""
+    pending: str = ""
+    """The unit that a start or stop waits for, once that has taken several seconds."""
+    slow_start: bool = False
+    """Whether a start has lasted SLOW_START_S without a result."""
 
     @property
     def is_nearly_full(self) -> bool:

@@ -206,7 +206,7 @@ class ServedSteps:
     `opened` has each open device with the label of its user. `job` identifies the start that may
     still make the volume reachable. `cut`: its clients were disconnected for good. `programs` are
     other users of the mount. `starts` counts the attempts to start the services, and
-    `starting_until_s` is the end of a slow one.
+    `starting_until_s` is the end of a slow one. `stopping_until_s` is that of a slow stop.
     """
 
     opened: list[tuple[Block, str]] = field(default_factory=list)
@@ -217,6 +217,7 @@ class ServedSteps:
     programs: list[str] = field(default_factory=list)
     starts: int = 0
     starting_until_s: float = 0.0
+    stopping_until_s: float = 0.0
     restarts: int = 0
     sessions: list[tuple[int, ShareSession]] = field(default_factory=list)
     used_bytes: int = 0
@@ -262,6 +263,7 @@ class KernelState:
         self.steps: dict[VolumeId, ServedSteps] = {}
         self.unservable: set[VolumeId] = set()
         self.needs_fsck: set[VolumeId] = set()
+        self.service_stop_s = 0.0
         self.service_start_s = 0.0  # a file system check or a database's recovery
         self.idle_units: set[str] = set()
         self.broken_units: set[str] = set()

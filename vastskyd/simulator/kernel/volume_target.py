@@ -15,7 +15,13 @@ from vastskyd.model.errors import BusyError, DeviceError
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.state.needs import MountPointState, Need, Unmet, service_needs
 from vastskyd.model.units import GRAIN_BYTES
-from vastskyd.ports.volume_target import CommonFaultError, ServedVolume, ServiceStatus
+from vastskyd.ports.volume_target import (
+    CommonFaultError,
+    Interruption,
+    PendingStep,
+    ServedVolume,
+    ServiceStatus,
+)
 from vastskyd.simulator.faults import Door
 from vastskyd.simulator.kernel.blocks import Bio, Block, IoError, KernelState, Op, ServedSteps
 from vastskyd.simulator.kernel.export_server import Network
@@ -54,7 +60,7 @@ class FakeVolumeTarget:
                 problem=unreachable if steps.running else self._failure(served),
                 starting=starting,
                 stopped=not (steps.running or starting or volume in self._kernel.needs_fsck),
-                restarts=steps.restarts,
+                interruptions=_interruptions(served, steps, starting=starting),
                 disconnected=steps.cut,
                 space=(steps.used_bytes, size_bytes - steps.used_bytes),
                 old_acls=steps.old_acls,
@@ -63,6 +69,14 @@ class FakeVolumeTarget:
                 if served.objects is not None and steps.may_answer
                 else None,
             )
+
+    async def pending(self, volume: VolumeId) -> PendingStep | None:
+        async with self._door.step("volumes.pending"):
+            served, steps = self._kernel.served.get(volume), self._kernel.steps.get(volume)
+            if not (served and steps and (steps.starting_until_s or steps.stopping_until_s)):
+                return None
+            is_mount = served.serving.mount is not None and not served.serving.units
+            return PendingStep(_main_unit(served), is_mount)
 
     async def locate(self, volume: VolumeId, bucket: str, key: str) -> tuple[LocatedVersion, ...]:
         async with self._door.step("volumes.locate"):
@@ -123,6 +137,9 @@ class FakeVolumeTarget:
                 self._check_change(old, volume)
             self._check_conflicts(volume)
             steps = self._record(volume)
+            steps.stopping_until_s = 0.0
+            if old is not None and _main_unit(old) != _main_unit(volume):
+                steps.starting_until_s = 0.0  # the unit that was starting is stopped
             steps.job = job = object()
             await kernel.call("start the steps", self._start(volume, steps, job), JOB_TIMEOUT_S)
             if volume.objects is not None:
@@ -235,12 +252,32 @@ class FakeVolumeTarget:
                 return
             steps.running, steps.reachable, steps.job = False, False, None
             kernel.initiators.pop(volume.volume, None)
+            if kernel.service_stop_s and not steps.cut:
+                now_s = asyncio.get_running_loop().time()
+                steps.stopping_until_s = steps.stopping_until_s or now_s + kernel.service_stop_s
+                await asyncio.sleep(steps.stopping_until_s - now_s)
+                steps.stopping_until_s = 0.0
             if served.serving.mount is not None:
                 self._check_idle(served)
                 for block, _ in steps.opened[:1]:  # a shutdown may have unmounted it already
                     await kernel.call("unmount", _unmount(block), JOB_TIMEOUT_S)
             self._close(steps)
             del kernel.served[volume.volume], kernel.steps[volume.volume]
+
+
+def _main_unit(volume: ServedVolume) -> str:
+    """Returns the unit that stands for all steps."""
+    step = "address" if volume.serving.mount is None else "mount"
+    return next(iter(volume.serving.units), f"vastsky-{step}@{volume.volume}.service")
+
+
+def _interruptions(
+    volume: ServedVolume, steps: ServedSteps, *, starting: bool
+) -> tuple[Interruption, ...]:
+    unit = _main_unit(volume)
+    cause = "" if steps.running or starting else f"{unit} failed (signal)"
+    found = Interruption(unit, steps.restarts, steps.running, cause)
+    return (found,) if cause or steps.restarts else ()
 
 
 async def _access(block: Block) -> None:

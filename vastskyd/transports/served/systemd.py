@@ -29,6 +29,8 @@ class UnitState(msgspec.Struct, frozen=True):
     """Whether it counts as running without having a process."""
     cleaning_up: bool = False
     """Whether its `ExecStopPost=` runs."""
+    result: str = ""
+    """How it has failed, such as `watchdog`. systemd forgets this when it starts the unit again."""
 
 
 class Systemd:
@@ -96,16 +98,18 @@ def inside(pid: int) -> tuple[str, ...]:
 def unit_state(shown: str) -> UnitState:
     values = dict(line.partition("=")[::2] for line in shown.splitlines())
     state, result = values.get("ActiveState"), values.get("Result")
+    pid, restarts = (int(values.get(each, 0)) for each in ("MainPID", "NRestarts"))
     if state in ("active", "reloading"):
-        pid, restarts = (int(values.get(each, 0)) for each in ("MainPID", "NRestarts"))
         is_empty = values.get("ControlGroup") == "" or values.get("TasksCurrent") == "0"
         exited = is_empty and values.get("SubState") == "exited"
         return UnitState(running=True, pid=pid, restarts=restarts, exited=exited)
     if (load := values.get("LoadState")) != "loaded":
         return UnitState(failure="does not exist" if load == "not-found" else f"is {load}")
+    ended = UnitState(restarts=restarts, result="" if result == "success" else result or "")
     if state == "failed":
-        return UnitState(failure=f"has failed ({result})")
+        return msgspec.structs.replace(ended, failure=f"has failed ({result})")
     if values.get("SubState", "").startswith("auto-restart"):
-        return UnitState(failure=f"is restarting ({result})")
+        return msgspec.structs.replace(ended, failure=f"is restarting ({result})")
+    starting = state in ("activating", "deactivating")
     cleaning_up = values.get("SubState") == "stop-post"
-    return UnitState(starting=state in ("activating", "deactivating"), cleaning_up=cleaning_up)
+    return msgspec.structs.replace(ended, starting=starting, cleaning_up=cleaning_up)

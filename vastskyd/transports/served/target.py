@@ -19,7 +19,7 @@ from vastskyd.model.cluster.serving import blank_check_s
 from vastskyd.model.errors import BusyError, DeviceError, VastskyError
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.state.needs import MountPointState, Need, Unmet
-from vastskyd.ports.volume_target import CommonFaultError, ServedVolume, ServiceStatus
+from vastskyd.ports.volume_target import CommonFaultError, PendingStep, ServedVolume, ServiceStatus
 from vastskyd.transports.iscsi.volume_target import IscsiVolumes
 from vastskyd.transports.served import (
     clients,
@@ -31,6 +31,7 @@ from vastskyd.transports.served import (
     neighbours,
     objects,
     plan,
+    progress,
     smb_domain,
     smb_sessions,
     sockets,
@@ -96,11 +97,11 @@ class ServedVolumes:
         mount = states.get(plan.unit("mount", volume))
         mounted = mount is not None and mount.running and directory.has("mounted")
         if self._has_lost_link(applied.volume, states):
-            return ServiceStatus(mounted=mounted, problem=_LINK_LOST)
+            return msgspec.structs.replace(progress.undone(_LINK_LOST), mounted=mounted)
         if mounted and (problem := file_system.problem(applied.volume, self.proc, self.sys)):
             return ServiceStatus(mounted=True, problem=problem)
-        if problem := await self._undone(applied, states):
-            return ServiceStatus(mounted, problem=problem, disconnected=problem == _TARGET_LOST)
+        if undone := await self._undone(applied, states):
+            return msgspec.structs.replace(undone, mounted=mounted)
         failed = [
             f"{name} {state.failure}; `journalctl -u {name}` has its log"
             for name, state in states.items()
@@ -116,7 +117,7 @@ class ServedVolumes:
         status = ServiceStatus(
             mounted=mounted,
             starting=starting,
-            restarts=sum(state.restarts for state in states.values()),
+            interruptions=progress.interruptions(states),
             stopped=not (is_excused or all(state.running for state in states.values())),
             ready=all(state.running for state in states.values())
             and self._is_reachable(applied)
@@ -131,6 +132,10 @@ class ServedVolumes:
         service = applied.volume.objects
         return await self._with_gateway(volume, service, status) if service else status
 
+    async def pending(self, volume: VolumeId) -> PendingStep | None:
+        applied = self._directory(volume).applied()
+        return None if applied is None else await progress.pending(applied.volume, self.systemd)
+
     def _is_reachable(self, applied: Applied) -> bool:
         serving = applied.volume.serving
         # vastskyd may have stopped before the announcement. `served` reports that for a mount.
@@ -138,14 +143,19 @@ class ServedVolumes:
         has_address = self._directory(applied.volume.volume).has("announced")
         return not serving.address or (has_address and is_started)
 
-    async def _undone(self, applied: Applied, states: Mapping[str, UnitState]) -> str:
+    async def _undone(
+        self, applied: Applied, states: Mapping[str, UnitState]
+    ) -> ServiceStatus | None:
         """Describes what another program has changed although all units run."""
         volume = applied.volume
         if not (applied.complete and all(state.running for state in states.values())):
-            return ""
+            return None
         if volume.serving.mount is None and not await self.iscsi.is_intact(volume):
-            return _TARGET_LOST
-        return self._address_problem(volume, states) or host_state.leases_problem(volume, self.proc)
+            return progress.undone(_TARGET_LOST, disconnected=True)
+        if problem := self._address_problem(volume, states):
+            return progress.undone(problem)
+        problem = host_state.leases_problem(volume, self.proc)  # its repair restarts nothing
+        return ServiceStatus(problem=problem) if problem else None
 
     async def _is_target_outdated(self, applied: Applied) -> bool:
         volume = applied.volume

@@ -43,6 +43,7 @@ from vastskyd.cli.output.volume import (
     health,
     layout_cell,
     may_fail_cell,
+    print_services,
     raw_cell,
     show_placement,
     show_snapshot,
@@ -109,6 +110,7 @@ volume.commands = LazyCommands(
         is_flag=True)  # fmt: skip
 @option("--attached", field=requests.ListVolumes.attached, is_flag=True)
 @option("--detached", field=requests.ListVolumes.detached, is_flag=True)
+@option("--served", field=requests.ListVolumes.served, is_flag=True)
 @option("--label", "labels", field=requests.ListVolumes.labels, multiple=True, metavar="LABEL",
         selects=True)  # fmt: skip
 @option("--load", is_flag=True, help="Also measure IOPS, throughput and latency, for one second.")
@@ -121,6 +123,7 @@ def list_(load: bool, sort: requests.LoadOrder | None, watch: bool, **filters: A
     Examples:
       vastskyctl volume list
       vastskyctl volume list --unhealthy --match web
+      vastskyctl volume list --served
       vastskyctl volume list --label owner=web --sort iops
 
     With --json: VolumeList; VolumesWithLoad with --load or --sort.
@@ -132,6 +135,9 @@ def list_(load: bool, sort: requests.LoadOrder | None, watch: bool, **filters: A
     space on the disks. MAY FAIL is how many more storage hosts may fail without loss of data.
     USED and LAST BACKUP appear on a terminal, or with the load. A volume that is not thin uses its
     whole size. `?` means unknown.
+
+    With --served, the columns describe the services, unless the load is requested. RESTARTS counts
+    those of the last hour on the present head, by systemd or by the head.
     """
 
     def ask() -> views.VolumeList:
@@ -145,7 +151,8 @@ def list_(load: bool, sort: requests.LoadOrder | None, watch: bool, **filters: A
         return views.VolumesWithLoad(volumes=volumes, load=measured)
 
     with connect() as client:
-        print_answer(ask, _show_list, watch=watch)
+        shows_services = filters["served"] and not (load or sort)
+        print_answer(ask, print_services if shows_services else _show_list, watch=watch)
 
 
 def _show_list(found: views.VolumeList) -> None:

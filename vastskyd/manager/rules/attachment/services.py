@@ -2,13 +2,15 @@
 
 import msgspec
 
-from vastskyd.manager.rules.attachment.attach import attach_on
+from vastskyd.manager.rules.attachment.attach import attach_on, update_history
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.services import service_report, service_state
+from vastskyd.manager.state.services import restart_log, service_report, service_state
 from vastskyd.model.cluster.records import Severity, Volume
 from vastskyd.model.cluster.serving import Remount, ServiceState, Serving
 from vastskyd.model.mount_points import overlap
 from vastskyd.model.state.reported_state import ServiceReport
+from vastskyd.model.state.restarts import RESTART_WINDOW_S
+from vastskyd.model.times import has_passed
 
 
 def record_file_systems(context: PlanningContext) -> None:
@@ -61,6 +63,24 @@ def _undo(context: PlanningContext, volume: Volume, previous: Serving, problem: 
     context.records.update(volume, serving=previous, remount=undone)
     message = f"volume {volume.name} has its previous settings again: {problem}"
     context.event(Severity.WARNING, "remount-undone", volume.id, message)
+
+
+def record_restarts(context: PlanningContext) -> None:
+    """Records an event for at most one restart of each volume's services per hour. The times are
+    those of the head, so that a restart that it keeps reporting is never recorded again."""
+    for volume in context.volumes():
+        on, report = volume.attachment, volume.serving and service_report(context, volume)
+        restarts = report.restarts if report else None
+        if on is None or restarts is None or not restarts.count:
+            continue
+        last_s = on.history.restarted_s
+        if last_s is None or has_passed(RESTART_WINDOW_S, last_s, restarts.time_s):
+            update_history(context, volume, restarted_s=restarts.time_s)
+            message = (
+                f"the services of volume {volume.name} were restarted on {on.head}:"
+                f" {restarts.cause}; see {restart_log(restarts)} there"
+            )
+            context.event(Severity.INFO, "service-restarted", volume.id, message)
 
 
 def attach_new_service(context: PlanningContext, volume: Volume) -> None:

@@ -14,4 +14,5 @@ from vastskyd.model.api.requests.local import *
 from vastskyd.model.api.requests.placement import *
 from vastskyd.model.api.requests.shares import *
 from vastskyd.model.api.requests.stores import *
+from vastskyd.model.api.requests.volume_lists import *
 from vastskyd.model.api.requests.volumes import *

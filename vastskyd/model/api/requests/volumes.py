@@ -1,114 +1,16 @@
 """Defines the requests about volumes and snapshots."""
 
 from collections.abc import Mapping
-from enum import StrEnum
 from typing import ClassVar
 
 from vastskyd.model.api import views
-from vastskyd.model.api.requests.base import ChangeRequest, JobRequest, Paged, UserRequest
+from vastskyd.model.api.requests.base import ChangeRequest, JobRequest, UserRequest
 from vastskyd.model.api.requests.placement import SetLocalCopy, SetVolumeClass
 from vastskyd.model.cluster.records import DEFAULT_LAYOUT, CacheMode, Layout, Transport
 from vastskyd.model.ids import NodeId
 from vastskyd.model.record import Duration
 
 SNAPSHOTS_KEPT = 24
-
-
-class VolumeOrder(StrEnum):
-    """The sort key of a volume list. Volumes with equal keys are sorted by name."""
-
-    NAME = "name"
-    HEALTH = "health"
-    SIZE = "size"
-    COPIES = "copies"
-    HEAD = "head"
-    CREATED = "created"
-
-
-class ListVolumes(Paged):
-    """Lists volumes."""
-
-    ANSWER = views.VolumeList
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "match": 1,
-        "head": 1,
-        "unwell": 1,
-        "attached": 1,
-        "detached": 1,
-        "unwell_first": 1,
-        "brief": 1,
-        "sort": 2,
-        "descending": 2,
-        "with_backups": 2,
-        "labels": 2,
-        "snapshot": 3,
-    }
-
-    volume: str = ""
-    """Select the volume with this name or id."""
-    match: str = ""
-    """List only volumes whose name contains this text (case-insensitive)."""
-    head: str = ""
-    """List only volumes attached to this node."""
-    unwell: bool = False
-    """List only volumes that are not redundant, or have errors such as lost blocks."""
-    attached: bool = False
-    """List only attached volumes."""
-    detached: bool = False
-    """List only detached volumes."""
-    unwell_first: bool = False
-    """List degraded and unavailable volumes first."""
-    brief: bool = False
-    """Omit segments and snapshots."""
-    sort: VolumeOrder = VolumeOrder.NAME
-    """The sort key; `health` sorts the worst first. API: Excludes `unwell_first`."""
-    descending: bool = False
-    """Reverse the sort order."""
-    with_backups: bool = False
-    """List only volumes that have a backup schedule or result."""
-    labels: tuple[str, ...] = ()
-    """List only volumes with this label: `KEY=VALUE`, or `KEY` for any value. All must match."""
-    snapshot: str = ""
-    """List only volumes that have a snapshot with this name, other than a scheduled one."""
-
-
-class ListVolumeNames(Paged):
-    """Lists the names and sizes of volumes."""
-
-    ANSWER = views.VolumeNames
-
-    prefix: str = ""
-    """List only volumes whose name begins with this text."""
-    labels: tuple[str, ...] = ()
-    """List only volumes with this label: `KEY=VALUE`, or `KEY` for any value. All must match."""
-    with_snapshots: bool = False
-    """Include the names of their snapshots."""
-
-
-class LoadOrder(StrEnum):
-    IOPS = "iops"
-    THROUGHPUT = "throughput"
-    LATENCY = "latency"
-
-
-class ShowLoad(UserRequest):
-    """Measures the load of all volumes, disks and nodes."""
-
-    ANSWER = views.ClusterLoad
-
-    sort: LoadOrder = LoadOrder.IOPS
-    """Sort by this measure of load, highest first."""
-
-
-class CountVolumes(UserRequest):
-    """Counts volumes by state."""
-
-    ANSWER = views.VolumeCounts
-
-    match: str = ""
-    """Count only volumes whose name contains this text (case-insensitive)."""
-    head: str = ""
-    """Count only volumes attached to this node."""
 
 
 class CreateVolume(JobRequest):

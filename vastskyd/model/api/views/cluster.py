@@ -125,6 +125,23 @@ class VolumeHealths(Record):
     """All legs are in sync, but the volume has `errors`, such as lost blocks."""
 
 
+class ServiceStates(Record):
+    """The number of served volumes by the state of their services, as in ServiceView."""
+
+    serving: int = 0
+    """Clients are served."""
+    starting: int = 0
+    """The head is starting the services."""
+    stopped: int = 0
+    """The volume is detached."""
+    stalled: int = 0
+    """The address is withdrawn, because writes wait."""
+    failed: int = 0
+    """A step has failed."""
+    unknown: int = 0
+    """The head is unreachable."""
+
+
 class ClusterStatus(Record):
     """The state of the whole cluster."""
 
@@ -153,6 +170,7 @@ class ClusterStatus(Record):
         "allow_unencrypted_transports": 6,
         "volumes_over_iscsi": 6,
         "volumes_over_nvme": 6,
+        "service_states": 8,
     }
 
     cluster: ClusterId
@@ -241,6 +259,9 @@ class ClusterStatus(Record):
     is not encrypted, whatever `encryption` says."""
     volumes_over_nvme: int = 0
     """The same for `nvme`."""
+    service_states: ServiceStates | None = None
+    """The served volumes by state; none if the manager has lost its database, or runs an older
+    release."""
 
     def count_healthy(self) -> int:
         return self.volumes_redundant - (self.volume_healths.faulty if self.volume_healths else 0)

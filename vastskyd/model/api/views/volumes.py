@@ -164,7 +164,15 @@ class SnapshotList(Record):
 class ServiceView(Record):
     """The services that follow a volume from head to head."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"host_network": 7, "mount_options": 8, "undone": 8}
+    ADDED: ClassVar[Mapping[str, int]] = {
+        "host_network": 7,
+        "mount_options": 8,
+        "undone": 8,
+        "restarts": 8,
+        "restarted_s": 8,
+        "restart_cause": 8,
+        "pending_unit": 8,
+    }
 
     kind: ServiceKind
     """How the volume is served."""
@@ -192,6 +200,15 @@ class ServiceView(Record):
     """The mount options that were chosen; `nosuid` and `nodev` are always set."""
     undone: str = ""
     """Why the last change of the settings was undone; empty if it was not."""
+    restarts: int | None = None
+    """How often systemd or the head has restarted the running services in the last hour, on the
+    present head. None if the head does not report it."""
+    restarted_s: PointInTime = 0.0
+    """The time of the last of these restarts; 0 if there was none."""
+    restart_cause: str = ""
+    """Its cause."""
+    pending_unit: str = ""
+    """The unit that the head is waiting for, if a start or stop takes more than ten seconds."""
 
 
 class UserView(Record):
@@ -443,6 +460,8 @@ class BackupOverview(VolumeList):
 class VolumeCounts(Record):
     """How many volumes there are."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"served": 8}
+
     all: int
     """The number of matching volumes."""
     unwell: int
@@ -451,6 +470,8 @@ class VolumeCounts(Record):
     """The number that are attached to a head."""
     detached: int
     """The number that are detached."""
+    served: int = 0
+    """The number that are served; 0 if the manager runs an older release."""
 
 
 class Load(Record):
