@@ -20,6 +20,13 @@ def test_a_mutant_can_be_applied(mutant: Mutant) -> None:
     assert mutant.stale(ROOT) == ""
 
 
+@pytest.mark.parametrize(("new", "is_valid"), [("true", True), ("", False)])
+def test_a_mutant_of_a_shell_script_must_keep_its_syntax(tmp_path, new, is_valid) -> None:
+    (tmp_path / "steps.bash").write_text("if mountpoint /srv; then exit 1; fi\n")
+    why = mutant("m", "", "steps.bash", ("exit 1", new)).stale(tmp_path)
+    assert why == "" if is_valid else "invalid syntax" in why
+
+
 def test_names_are_of_one_mutant_each() -> None:
     names = [mutant.name for mutant in MUTANTS]
     assert len(set(names)) == len(names)

@@ -1,7 +1,6 @@
 """The release run covers what it claims to cover, and reports every failure."""
 
 import re
-import subprocess
 from collections import Counter
 from pathlib import Path
 from unittest.mock import Mock
@@ -9,7 +8,6 @@ from unittest.mock import Mock
 import pytest
 
 from tests.contract.suite_fixtures import SUITES
-from tests.requirements import require_program
 from tests.tiers import regression_seeds
 from tools.lab import template
 from tools.lab.host import LabError
@@ -72,49 +70,18 @@ def test_fixtures_do_not_count_as_markers():
     assert plan.guest_jobs({test: needs}, [test], has_uml=True)[0].name == "fault-matrix@uml"
 
 
-def test_mutants_of_changed_files_always_run_and_the_others_rotate():
-    changed = {MUTANTS[0].file}
+def test_changed_mutants_always_run_and_the_others_rotate():
+    changed = {MUTANTS[0]: "changed code"}
     runs = Counter(m for seed in range(SHARES) for m in host_plan.mutants(MUTANTS, changed, seed))
-    assert runs == {mutant: SHARES if mutant.file in changed else 1 for mutant in MUTANTS}
-
-
-def test_a_mutant_runs_if_its_test_has_changed():
-    changed = {file_of(MUTANTS[0].tests[0])}
-    assert host_plan.mutants(MUTANTS, changed, 7)[MUTANTS[0]] is host_plan.Reason.CHANGED
-
-
-@pytest.mark.parametrize(
-    ("name", "file"),
-    [
-        ("paths-old-ones-do-not-end", "tests/sim/fixtures/leg_scenarios.py"),
-        ("bitmap-none-real", "tests/contract/test_md.py"),
-    ],
-    ids=["imported", "in-a-guest"],
-)
-def test_a_mutant_runs_if_the_definition_of_its_test_has_changed(name, file):
-    reasons = {each.name: why for each, why in host_plan.mutants(MUTANTS, {file}, 7).items()}
-    assert reasons.get(name) is host_plan.Reason.CHANGED
-
-
-def test_changes_are_counted_from_the_last_release(tmp_path, monkeypatch):
-    require_program("git", "git")
-    script = """
-        git init -q && git config user.name a && git config user.email a@example.org
-        touch same committed edited && git add . && git commit -qm release && git rev-parse HEAD
-        echo >committed && git commit -qam later && echo >edited
-    """
-    monkeypatch.setenv("GIT_CONFIG_GLOBAL", "/dev/null")
-    commit = subprocess.check_output(["sh", "-ec", script], cwd=tmp_path, text=True).strip()
-    monkeypatch.setattr(history, "ROOT", tmp_path)
-    assert changed_since_release() is None  # as in a shallow clone
-    monkeypatch.setitem(history.RELEASES, list(history.RELEASES)[-1], history.Release(commit, 0))
-    assert changed_since_release() == {"committed", "edited"}
+    assert runs == {mutant: SHARES if mutant in changed else 1 for mutant in MUTANTS}
+    assert host_plan.mutants(MUTANTS, changed, 7)[MUTANTS[0]] == "changed code"
 
 
 def test_without_history_each_mutant_runs_in_one_job(tmp_path, monkeypatch, capsys):
     monkeypatch.setattr(history, "ROOT", tmp_path)
+    monkeypatch.setattr(history, "CACHE", tmp_path)
     jobs = host_plan.mutant_jobs(host_plan.mutants(MUTANTS, changed_since_release(), 7))
-    assert "all files count as changed" in capsys.readouterr().out
+    assert "all mutants count as changed" in capsys.readouterr().out
     runs = [(w, "--lab" in job.command) for job in jobs for w in job.command if "--only=" in w]
     assert sorted(runs) == sorted((f"--only={mutant.name}", mutant.lab) for mutant in MUTANTS)
 

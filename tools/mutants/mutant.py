@@ -2,10 +2,10 @@
 
 import ast
 import re
+import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from functools import cache
 from pathlib import Path
 
 
@@ -29,19 +29,12 @@ class Mutant:
         for old, _ in self.changes:
             if (count := text.count(old)) != 1:
                 return f"{self.file} has this {count} times: {old!r}"
-        try:
-            ast.parse(self._changed(text))
-        except SyntaxError as error:
+        if error := _syntax_error(self.file, self._changed(text)):
             return f"{self.file}: invalid syntax after the change: {error}"
         for test in self.tests:
             if missing := _missing(root, test):
                 return missing
         return ""
-
-    def files(self, root: Path) -> set[str]:
-        """Returns the mutated file, and the files that collect or define its tests."""
-        tests = (*self.tests, *(f"tests/{test}" for test in self.narrow.split()))
-        return {self.file}.union(*(_files_of(root, test) for test in tests))
 
     @contextmanager
     def applied(self, root: Path) -> Iterator[None]:
@@ -66,12 +59,18 @@ def _rewrite(path: Path, text: str) -> None:
         bytecode.unlink()
 
 
-@cache
-def _files_of(root: Path, test: str) -> frozenset[str]:
-    file, _, function = test.partition("[")[0].partition("::")
-    text = (root / file).read_text() if function else ""
-    modules = re.findall(rf"^from (\S+) import \([^)]*\b{function},", text, re.MULTILINE)
-    return frozenset({file, *(f"{module.replace('.', '/')}.py" for module in modules)})
+def _syntax_error(file: str, text: str) -> str:
+    """Returns what is wrong with a Python module or a shell script. Other files are not checked."""
+    if file.endswith(".py"):
+        try:
+            ast.parse(text)
+        except SyntaxError as error:
+            return str(error)
+    elif file.endswith((".bash", ".sh")):
+        command = ["bash", "-n", "-O", "extglob"]
+        done = subprocess.run(command, input=text, capture_output=True, text=True, check=False)
+        return done.stderr.strip() if done.returncode else ""
+    return ""
 
 
 def _missing(root: Path, test: str) -> str:

@@ -1,67 +1,121 @@
-"""Runs the tests that qualify a release, and prints what they covered."""
+"""Runs the tests that qualify a release, records their results, and prints what they covered."""
 
 import argparse
 import json
+import math
 import os
+import shlex
 import signal
 import subprocess
 import sys
+import tempfile
 import time
 from collections import Counter
 from collections.abc import Sequence
+from contextlib import closing
 from fnmatch import fnmatch
 from pathlib import Path
 
 from tools.lab.image import ensure_image
 from tools.lab.kernels import BACKPORTS, STABLE, UML
 from tools.lab.template import ensure_template, uml_is_usable
+from tools.mutants.changes import changed_mutants
+from tools.mutants.mutant import Mutant
+from tools.mutants.runner import ROOT
 from tools.mutants.table import MUTANTS
 from tools.qualify import host_plan, plan
+from tools.qualify.checkout import Checkout, history_of, read_checkout
+from tools.qualify.results import Results, ResultsError, recorded_seeds
 from tools.qualify.scenarios import FEATURES
 from tools.qualify.scheduler import Job, run_jobs
 from tools.qualify.shares import SHARES
-from tools.releases.history import NoHistoryError, changed_files
+from tools.qualify.summary import Status, Summary
+from tools.releases.history import NoHistoryError, source_tree
 
-LOGS = Path("build/release")
+RESULTS = Path("build/release")
 CORES = len(os.sched_getaffinity(0))
+PASSED, FAILED, INCOMPLETE, INTERRUPTED = 0, 1, 3, 130
 
 
-def parse_arguments() -> argparse.Namespace:
+def parse_arguments(arguments: Sequence[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="./run test --release", description=__doc__)
     parser.add_argument(
-        "--seed", type=int, default=int(time.time() // 86400),
+        "--seed", type=int,
         help=f"selects the case of each long test, and one of {SHARES} shares of the remaining"
-        " tests (default: the day's number)",
+        " tests (default: with --resume or --only the recorded seed, otherwise the day's number)",
     )  # fmt: skip
-    parser.add_argument("--list", action="store_true", help="print the plan, and run no test")
     parser.add_argument(
-        "--only", nargs="+", default=["*"], metavar="JOB",
-        help="run only these jobs, such as site@uml or 'contract-*'; this qualifies nothing",
+        "--list", action="store_true", help="print the plan and the summary, and run no test"
+    )
+    parser.add_argument(
+        "--resume", action="store_true", help="run only the jobs that have not passed"
+    )
+    parser.add_argument(
+        "--only", nargs="+", default=[], metavar="JOB",
+        help="run only these jobs, such as site@uml or 'contract-*'; without --resume, this"
+        " repeats those that have passed",
     )  # fmt: skip
     parser.add_argument(
         "--first", nargs="+", default=[], metavar="JOB",
         help="start these jobs before the others, such as those that failed in the last run",
     )  # fmt: skip
-    return parser.parse_args()
+    parser.add_argument(
+        "--minutes", type=float, default=math.inf, metavar="N",
+        help="start no further job after N minutes, and let the running jobs finish",
+    )  # fmt: skip
+    parser.add_argument(
+        "--results", type=Path, default=RESULTS, metavar="DIR",
+        help="the directory for results and logs; a relative path starts at the top of the tree"
+        f" (default: {RESULTS})",
+    )  # fmt: skip
+    return parser.parse_args(arguments)
+
+
+def choose_seed(options: argparse.Namespace) -> int:
+    """Returns the seed. A run that continues on another day must keep its own."""
+    seeds, directory = recorded_seeds(options.results), options.results
+    if options.seed is not None:
+        return int(options.seed)
+    if not seeds or not (options.resume or options.only):
+        return int(time.time() // 86400)
+    if len(seeds) > 1:
+        sys.exit(f"{directory} has runs with the seeds {seeds}; choose one with --seed")
+    return seeds[0]
+
+
+def check_start(options: argparse.Namespace, results: Results, checkout: Checkout) -> None:
+    """Refuses a whole run that could not count, or that would discard results."""
+    if checkout.head is None:
+        sys.exit("git finds no commit here, so no result would count; use a clone, or --only")
+    if checkout.changes:
+        sys.exit(
+            "the work tree has uncommitted changes, so no result would count; commit or remove"
+            f" them, or try single jobs with --only:\n    {' '.join(checkout.changes[:10])}"
+        )
+    if results.attempts and not options.resume:
+        sys.exit(
+            f"{results.folder} has results; continue with --resume, or remove that directory to"
+            " start again"
+        )
 
 
 def collect_tests() -> plan.Inventory:
-    path = LOGS / "inventory.json"
-    command = [*plan.PYTEST, "--collect-only", "-qq", "-m", ""]
-    command += ["-p", "tools.qualify.shares", f"--inventory={path}"]
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
-    if done.returncode != 0:
-        sys.exit(f"{done.stdout}{done.stderr}the tests cannot be collected")
-    return json.loads(path.read_text())
+    with tempfile.NamedTemporaryFile(suffix=".json") as inventory:
+        command = [*plan.PYTEST, "--collect-only", "-qq", "-m", ""]
+        command += ["-p", "tools.qualify.shares", f"--inventory={inventory.name}"]
+        done = subprocess.run(command, capture_output=True, text=True, check=False)
+        if done.returncode != 0:
+            sys.exit(f"{done.stdout}{done.stderr}the tests cannot be collected")
+        return json.load(inventory)
 
 
-def changed_since_release() -> set[str] | None:
+def changed_since_release() -> dict[Mutant, str]:
     version = plan.UPGRADED_RELEASES[-1]
     try:
-        return changed_files(version)
+        return dict(changed_mutants(MUTANTS, source_tree(version), ROOT))
     except NoHistoryError:
-        print(f"release {version} is not in git history, so all files count as changed")
-        return None
+        print(f"release {version} is not in git history, so all mutants count as changed")
+        return dict.fromkeys(MUTANTS, "unknown changes")
 
 
 def rotating_host_jobs(inventory: plan.Inventory, seed: int) -> list[Job]:
@@ -92,20 +146,6 @@ def print_selection(jobs: Sequence[Job], *, in_full: bool) -> None:
                 print(f"    {name} ({reason})")
 
 
-def run(jobs: Sequence[Job]) -> list[str]:
-    """Prints each job's result when it ends, and returns the logs of those that failed."""
-    print(f"running {len(jobs)} jobs on {CORES} cores; their logs are in {LOGS}/", flush=True)
-    failed = []
-    for number, outcome in enumerate(run_jobs(jobs, CORES, LOGS), 1):
-        verdict = "ok" if outcome.passed else "FAILED"
-        took = f"{outcome.elapsed_s / 60:4.1f} min"
-        line = f"{number:2}/{len(jobs)} {outcome.job.name:28} {verdict:6} {took}"
-        print(f"{line}  {outcome.last_line.partition(' in ')[0]}", flush=True)
-        if not outcome.passed:
-            failed.append(str(outcome.log))
-    return failed
-
-
 def matching(jobs: Sequence[Job], patterns: Sequence[str]) -> list[Job]:
     """Returns each job that matches a pattern once, in the order of the patterns."""
     found: dict[str, Job] = {}
@@ -116,52 +156,121 @@ def matching(jobs: Sequence[Job], patterns: Sequence[str]) -> list[Job]:
     return list(found.values())
 
 
-def describe_tree() -> str:
-    command = ["git", "describe", "--always", "--dirty"]
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
-    return done.stdout.strip() or "this tree"
-
-
-def main() -> int:
-    options, started_s, tree = parse_arguments(), time.monotonic(), describe_tree()
-    os.environ.update(CI="true", VASTSKY_FAIL_ON_SKIP="1")
-    LOGS.mkdir(parents=True, exist_ok=True)
+def plan_jobs(seed: int, *, with_coverage: bool) -> tuple[list[Job], list[str]]:
+    """Returns all jobs, and the names of those that are left to the next seed."""
     all_tests = collect_tests()
     inventory = {test: needs for test, needs in all_tests.items() if "lab" in needs}
     has_uml = ensure_template(kernel=STABLE).accel != "kvm" and uml_is_usable()
-    tests = [*plan.fixed_tests(inventory), *plan.rotating_tests(inventory, options.seed)]
+    tests = [*plan.fixed_tests(inventory), *plan.rotating_tests(inventory, seed)]
     compare = [sys.executable, "-m", "tools.releases", "compare", plan.UPGRADED_RELEASES[-1]]
     both_stages = [*plan.PYTEST, "-m", "not lab and not long and not packages"]
     jobs = [
-        Job("default", [*both_stages, "-n", str(min(CORES + 1, 8)), "--dist", "loadfile"], CORES),
-        *rotating_host_jobs(all_tests, options.seed),
+        Job("default", [*both_stages, "-n", "auto", "--dist", "loadfile"], CORES),
+        *rotating_host_jobs(all_tests, seed),
         *plan.guest_jobs(inventory, tests, has_uml),
         Job("commands", compare, plan.HOST_CORES),
         Job("packages", [*plan.PYTEST, "-m", "packages and not lab and not long"], plan.HOST_CORES),
     ]
-    postponed = plan.postponed_contracts(jobs, options.seed) if has_uml else []
-    if options.only == ["*"]:
-        jobs = [job for job in jobs if job.name not in postponed]
-    jobs = matching(jobs, [*options.first, "*"])
-    chosen = matching(jobs, options.only)
-    if chosen == jobs:
-        print_coverage(inventory, options.seed, has_uml)
+    postponed = plan.postponed_contracts(jobs, seed) if has_uml else []
+    if with_coverage:
+        print_coverage(inventory, seed, has_uml)
         print("left to the next seed:", *postponed or ["nothing"])
+    return jobs, postponed
+
+
+def summarize(jobs: Sequence[Job], results: Results) -> Summary:
+    checkout = read_checkout(results.directory)
+    return Summary(jobs, results, checkout, history_of(checkout))
+
+
+def choose_jobs(options: argparse.Namespace, results: Results) -> tuple[list[Job], list[Job]]:
+    """Returns the jobs that the whole run requires, and the jobs to run now."""
+    jobs, postponed = plan_jobs(results.seed, with_coverage=not options.only)
+    required = [job for job in jobs if job.name not in postponed]
+    ordered = matching(jobs if options.only else required, [*options.first, "*"])
+    chosen = matching(ordered, options.only or ["*"])
+    if options.resume:
+        summary = summarize(jobs, results)
+        chosen = [job for job in chosen if summary.status(job) is not Status.PASSED]
     print_selection(chosen, in_full=options.list)
+    return required, chosen
+
+
+def run(
+    jobs: Sequence[Job], options: argparse.Namespace, results: Results, start: Checkout, lock: int
+) -> int:
+    """Records and prints each job's result when it ends. Returns the exit status for these jobs."""
+    print(f"running {len(jobs)} jobs on {CORES} cores; their logs are in {results.folder}/")
+    sys.stdout.flush()
+    outcomes = run_jobs(
+        jobs, CORES, results.folder, start_within_s=options.minutes * 60, locks=[lock]
+    )
+    passed: list[bool] = []
+    with closing(outcomes):
+        for outcome in outcomes:
+            now = read_checkout(options.results)
+            results.add(outcome, start.commit if now == start else None)
+            passed.append(outcome.passed)
+            verdict = "ok" if outcome.passed else "FAILED"
+            took = f"{outcome.elapsed_s / 60:4.1f} min"
+            line = f"{len(passed):2}/{len(jobs)} {outcome.job.name:28} {verdict:6} {took}"
+            print(f"{line}  {outcome.last_line.partition(' in ')[0]}", flush=True)
+            if start.commit and now != start:
+                print(
+                    "stopping, because the work tree has changed", *now.changes[:10], sep="\n    "
+                )
+                return INCOMPLETE if all(passed) else FAILED
+    if not all(passed):
+        return FAILED
+    return PASSED if len(passed) == len(jobs) else INCOMPLETE
+
+
+def print_summary(jobs: Sequence[Job], results: Results) -> None:
+    summary = summarize(jobs, results)
+    print("\n=== summary", *summary.lines(), sep="\n")
+    if not summary.passed:
+        command = ["./run", "test", "--release", "--resume", "--seed", str(results.seed)]
+        command += ["--results", str(results.directory)] * (results.directory != RESULTS)
+        print(f"continue with: {shlex.join(command)}")
+
+
+def main(arguments: Sequence[str]) -> int:
+    options = parse_arguments(arguments)
+    results = Results(options.results, choose_seed(options))
+    checkout = read_checkout(options.results)
+    os.environ.update(CI="true", VASTSKY_FAIL_ON_SKIP="1")
+    # With this number in its command, a job would count as changed on another machine.
+    os.environ["PYTEST_XDIST_AUTO_NUM_WORKERS"] = str(min(CORES + 1, 8))
+    if options.resume and not results.attempts:
+        print(f"{results.folder} has no results yet, so all jobs are due", flush=True)
     if options.list:
+        required, chosen = choose_jobs(options, results)
         print("jobs:", *(job.name for job in chosen))
-        return 0
-    failed = run(chosen)
-    scope = "release run" if chosen == jobs else f"partial run ({len(chosen)} of {len(jobs)} jobs)"
-    verdict = f"{'FAILED' if failed else 'passed'} in {(time.monotonic() - started_s) / 60:.0f} min"
-    print(f"{scope} of {tree} with seed {options.seed}: {verdict}", *failed, sep="\n    ")
-    return 1 if failed else 0
+        if results.attempts:
+            print_summary(required, results)
+        return PASSED
+    if not options.only:
+        check_start(options, results, checkout)
+    with results.locked() as lock:
+        if not options.only:
+            results.record_seed()
+        required, chosen = choose_jobs(options, results)
+        if not options.resume:
+            results.withdraw([job.name for job in chosen])
+        try:
+            status = run(chosen, options, results, checkout, lock)
+        except KeyboardInterrupt:
+            status = INTERRUPTED
+    print_summary(required, results)
+    return status
 
 
 if __name__ == "__main__":
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     signal.signal(signal.SIGINT, signal.default_int_handler)  # background jobs ignore it
     try:
-        sys.exit(main())
+        sys.exit(main(sys.argv[1:]))
     except KeyboardInterrupt:
-        sys.exit(130)
+        sys.exit(INTERRUPTED)
+    except ResultsError as error:
+        sys.exit(str(error))

@@ -1,11 +1,10 @@
 """Decides which `long` tests without guests and which mutants run, and in which jobs."""
 
 import sys
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from enum import StrEnum
 
 from tools.mutants.mutant import Mutant
-from tools.mutants.runner import ROOT
 from tools.qualify.plan import HOST_CORES, PYTEST, QEMU_CORES, Inventory
 from tools.qualify.scheduler import Job
 from tools.qualify.shares import in_share, number_of
@@ -21,7 +20,6 @@ OWN_JOB = ("backups", "cockpit", "objects", "transports")
 class Reason(StrEnum):
     FUNCTION = "one case of its function"
     REGRESSION = "regression seed"
-    CHANGED = "changed file"
     SHARE = "share"
 
 
@@ -47,17 +45,13 @@ def long_tests(inventory: Inventory, seed: int) -> dict[str, Reason]:
     return chosen
 
 
-def mutants(
-    table: Iterable[Mutant], changed: Collection[str] | None, seed: int
-) -> dict[Mutant, Reason]:
-    """Returns the mutants of a run. If the changed files are unknown, all count as changed."""
-    chosen = {}
-    for mutant in table:
-        if changed is None or mutant.files(ROOT).intersection(changed):
-            chosen[mutant] = Reason.CHANGED
-        elif in_share(mutant.name, seed):
-            chosen[mutant] = Reason.SHARE
-    return chosen
+def mutants(table: Iterable[Mutant], changed: Mapping[Mutant, str], seed: int) -> dict[Mutant, str]:
+    """Returns the mutants of a run, each with the reason: the changed ones, and a share."""
+    return {
+        mutant: changed.get(mutant, Reason.SHARE)
+        for mutant in table
+        if mutant in changed or in_share(mutant.name, seed)
+    }
 
 
 def _part(name: str, parts: int) -> int:
@@ -90,10 +84,10 @@ def long_jobs(tests: Mapping[str, Reason]) -> list[Job]:
     ]
 
 
-def mutant_jobs(chosen: Mapping[Mutant, Reason]) -> list[Job]:
+def mutant_jobs(chosen: Mapping[Mutant, str]) -> list[Job]:
     """Returns the jobs for these mutants. Mutants with the same test share a job, which then runs
     it only once on the unmodified tree."""
-    groups: dict[str, dict[str, Reason]] = {}
+    groups: dict[str, dict[str, str]] = {}
     for mutant, reason in chosen.items():
         part = "lab" if mutant.lab else _part(mutant.tests[0], MUTANT_PARTS)
         groups.setdefault(f"mutants-{part}", {})[mutant.name] = reason

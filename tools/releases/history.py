@@ -55,11 +55,6 @@ def source_tree(version: str) -> Path:
     return tree
 
 
-def changed_files(version: str) -> set[str]:
-    """Returns the tracked files that differ from a release, including uncommitted changes."""
-    return set(_git(version, "diff", "--name-only", "--no-renames").decode().splitlines())
-
-
 def _git(version: str, *arguments: str) -> bytes:
     commit = RELEASES[version].commit
     try:
