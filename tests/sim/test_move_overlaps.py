@@ -32,11 +32,10 @@ from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
 from vastskyd.simulator.faults import Fault, FaultKind
 
-pytestmark = pytest.mark.long
-
 FAIL = Fault(FaultKind.FAIL)
 
 
+@pytest.mark.long
 @simulated(three_hosts)
 async def test_volume_that_its_head_cannot_report_stays(cluster: SimCluster) -> None:
     await start(cluster, "plain")
@@ -49,6 +48,7 @@ async def test_volume_that_its_head_cannot_report_stays(cluster: SimCluster) -> 
     assert await cluster.checker.write(SOURCE, "v", 1)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("standby", ["failed-earlier", "failed-just-now", "crashes-late"])
 @simulated(three_hosts)
 async def test_service_rests_where_it_has_worked(cluster: SimCluster, standby: str) -> None:
@@ -67,6 +67,7 @@ async def test_service_rests_where_it_has_worked(cluster: SimCluster, standby: s
     await until_on(cluster, SOURCE, 150)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("standby", [STANDBY, "--standby any"], ids=["named", "any"])
 @simulated(three_hosts)
 async def test_companions_avoid_the_same_unready_head(cluster: SimCluster, standby: str) -> None:
@@ -81,6 +82,7 @@ async def test_companions_avoid_the_same_unready_head(cluster: SimCluster, stand
     assert await heads_so_far(cluster) == [SOURCE, ready]
 
 
+@pytest.mark.default_cases("maintain")
 @pytest.mark.parametrize(
     "command", [f"volume move v {FIRST}", f"node maintain {SOURCE}"], ids=["move", "maintain"]
 )
@@ -95,6 +97,7 @@ async def test_source_that_cannot_detach_is_reported(cluster: SimCluster, comman
     assert runs_on(cluster, FIRST)
 
 
+@pytest.mark.long
 @simulated(three_hosts)
 async def test_target_that_cannot_see_its_devices_is_fenced(cluster: SimCluster) -> None:
     await start(cluster, "plain")
@@ -103,6 +106,7 @@ async def test_target_that_cannot_see_its_devices_is_fenced(cluster: SimCluster)
     await until_on(cluster, SECOND, 300)
 
 
+@pytest.mark.long
 @simulated(three_hosts)
 async def test_replay_on_an_older_head_is_not_interrupted(cluster: SimCluster, monkeypatch) -> None:
     await start(cluster, "plain")
@@ -112,6 +116,7 @@ async def test_replay_on_an_older_head_is_not_interrupted(cluster: SimCluster, m
     assert await heads_so_far(cluster) == [SOURCE, FIRST]
 
 
+@pytest.mark.long
 @simulated(three_hosts)
 async def test_only_an_explicit_move_interrupts_a_start(cluster: SimCluster) -> None:
     await start(cluster, "service")
@@ -124,6 +129,7 @@ async def test_only_an_explicit_move_interrupts_a_start(cluster: SimCluster) -> 
     assert runs_on(cluster, SECOND)
 
 
+@pytest.mark.long
 @simulated(three_hosts)
 async def test_slowly_failing_unit_leads_to_the_next_head(cluster: SimCluster) -> None:
     await start(cluster, "service")
@@ -133,6 +139,7 @@ async def test_slowly_failing_unit_leads_to_the_next_head(cluster: SimCluster) -
     assert runs_on(cluster, SECOND)
 
 
+@pytest.mark.long
 @simulated(three_hosts)
 async def test_restart_of_a_switch_does_not_interrupt_a_start(cluster: SimCluster) -> None:
     await start(cluster, "service")
@@ -147,6 +154,7 @@ async def test_restart_of_a_switch_does_not_interrupt_a_start(cluster: SimCluste
     assert await heads_so_far(cluster) == [SOURCE, FIRST]
 
 
+@pytest.mark.long
 @simulated(three_hosts)
 async def test_damaged_volume_stays_where_it_was_moved(cluster: SimCluster) -> None:
     await start(cluster, "service")
@@ -160,6 +168,7 @@ async def test_damaged_volume_stays_where_it_was_moved(cluster: SimCluster) -> N
     assert await heads_so_far(cluster) == [SOURCE, FIRST]
 
 
+@pytest.mark.long
 @simulated(three_hosts)
 async def test_failing_service_with_clients_gets_one_round(cluster: SimCluster) -> None:
     await start(cluster, "service")
@@ -183,6 +192,7 @@ async def test_failed_move_returns_to_a_source_that_had_a_brief_fault(cluster: S
     await until_on(cluster, SOURCE)
 
 
+@pytest.mark.long
 @simulated(three_hosts)
 async def test_volume_does_not_rest_on_a_removed_standby_head(cluster: SimCluster) -> None:
     await start(cluster, "service")
@@ -194,6 +204,7 @@ async def test_volume_does_not_rest_on_a_removed_standby_head(cluster: SimCluste
     assert cluster.owner("v") == SECOND
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", ["plain", "shared"])
 @simulated(three_hosts)
 async def test_lack_of_a_ready_successor_is_reported(cluster: SimCluster, kind: str) -> None:
@@ -207,6 +218,7 @@ async def test_lack_of_a_ready_successor_is_reported(cluster: SimCluster, kind: 
     assert f"{FIRST} lacks the program" in (await problem_kinds(cluster))["standby-unready"]
 
 
+@pytest.mark.long
 @simulated(three_hosts)
 async def test_idle_service_returns_after_a_failed_maintenance(cluster: SimCluster) -> None:
     """A wrapper such as postgresql.service runs no program, but its service may work."""
@@ -218,6 +230,7 @@ async def test_idle_service_returns_after_a_failed_maintenance(cluster: SimClust
     assert runs_on(cluster, SOURCE)
 
 
+@pytest.mark.long
 @simulated(three_hosts)
 async def test_maintenance_fails_if_a_failed_head_keeps_the_volume(cluster: SimCluster) -> None:
     await start(cluster, "service")
@@ -231,6 +244,7 @@ async def test_maintenance_fails_if_a_failed_head_keeps_the_volume(cluster: SimC
     assert "bash" in result.output
 
 
+@pytest.mark.default_cases("is-down")
 @pytest.mark.parametrize("source", ["has-failed", "is-down"])
 @simulated(three_hosts)
 async def test_cancelled_move_never_detaches(cluster: SimCluster, source: str) -> None:
@@ -249,6 +263,7 @@ async def test_cancelled_move_never_detaches(cluster: SimCluster, source: str) -
     await until_on(cluster, FIRST if source == "is-down" else SOURCE, 120)
 
 
+@pytest.mark.long
 @simulated(lambda: three_hosts(hosts=5))
 async def test_volume_move_is_refused_without_a_recovery_quorum(cluster: SimCluster) -> None:
     """The leg works without its vastskyd, but cannot get a new epoch."""
@@ -262,6 +277,7 @@ async def test_volume_move_is_refused_without_a_recovery_quorum(cluster: SimClus
     assert await cluster.checker.write(head, "v", 1)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("forced", [False, True])
 @simulated(lambda: three_hosts(hosts=5))
 async def test_maintenance_waits_for_a_recovery_quorum(cluster: SimCluster, forced: bool) -> None:
@@ -299,6 +315,7 @@ async def attach_two_volumes(cluster: SimCluster) -> tuple[str, str, str]:
     return stores[0], head, target
 
 
+@pytest.mark.long
 @simulated(lambda: three_hosts(hosts=7))
 async def test_volumes_wait_together_for_a_recovery_quorum(cluster: SimCluster) -> None:
     store, head, target = await attach_two_volumes(cluster)
@@ -314,6 +331,7 @@ async def test_volumes_wait_together_for_a_recovery_quorum(cluster: SimCluster) 
         assert await cluster.checker.write(target, name, 1)
 
 
+@pytest.mark.long
 @simulated(lambda: three_hosts(hosts=7))
 async def test_shared_volume_does_not_wait_for_another_volume(cluster: SimCluster) -> None:
     store, head, target = await attach_two_volumes(cluster)
@@ -334,6 +352,7 @@ def lose_disk_of(cluster: SimCluster, store: str, lost: str) -> None:
         host.pull(host.media[0].serial)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("lost", "earlier_s"), [("host", 30), ("host", 1), ("disk", 30)])
 @pytest.mark.parametrize("command", [requests.MaintainNode, requests.ReplaceNode])
 @simulated(lambda: three_hosts(hosts=7))
@@ -351,6 +370,7 @@ async def test_unavailable_volume_does_not_fail_a_maintenance(cluster, command, 
     assert (await cluster.volume("v")).head == target
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("served", "absent_s"), [(False, 20), (False, 300), (True, 20)])
 @simulated(lambda: three_hosts(hosts=7))
 async def test_moved_volume_runs_when_its_legs_return(cluster, served, absent_s) -> None:
@@ -366,6 +386,7 @@ async def test_moved_volume_runs_when_its_legs_return(cluster, served, absent_s)
     assert (await cluster.job(job)).state is JobState.DONE
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("command", [requests.MaintainNode, requests.ReplaceNode])
 @simulated(lambda: three_hosts(hosts=7))
 async def test_service_without_legs_fails_a_maintenance_once(cluster, command) -> None:
@@ -381,6 +402,7 @@ async def test_service_without_legs_fails_a_maintenance_once(cluster, command) -
     assert (await cluster.volume("v")).head == target
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("command", [requests.MaintainNode, requests.ReplaceNode])
 @simulated(lambda: three_hosts(hosts=7))
 async def test_service_whose_legs_return_does_not_stay_on_a_broken_head(cluster, command) -> None:
@@ -398,6 +420,7 @@ async def test_service_whose_legs_return_does_not_stay_on_a_broken_head(cluster,
     assert "it did not run on" in (await cluster.job(job)).message
 
 
+@pytest.mark.long
 @simulated(lambda: three_hosts(hosts=7))
 async def test_replacement_names_a_volume_that_it_cannot_attach(cluster: SimCluster) -> None:
     store, head, target = await attach_two_volumes(cluster)
