@@ -269,14 +269,24 @@ def test_an_interrupted_change_of_owners_is_completed_on_any_head(head, device, 
     mount = Mount(create=True, owner="db")
     head.configure(replace(NEW, serving=replace(NEW.serving, mount=mount)), device)
     assert head.step("mount_start", "id() { echo 4001; }") == ""
-    head.sh(f"cd {MOUNT}; mkdir a b other; chown 4001:4001 a b; chown 7:7 other")
-    head.sh(f"cd {MOUNT}; ln -s 7:7 .vastsky-owner-7:7; chown -h 4001 .vastsky-owner-7:7")
-    dies = f"id() {{ echo 4002; }}; find() {{ chown 4002:4002 {MOUNT}/a; return 1; }}"
+    head.sh(f"cd {MOUNT}; mkdir a b other; chown 4001:4001 a b; chown 4002:4002 other")
+    kill = "strace -o /dev/null -e inject=chown,fchownat:signal=KILL:when=3"
+    dies = f'id() {{ echo 4002; }}; python3() {{ {kill} python3 "$@"; }}'
     assert "cannot change" in head.step("mount_start", dies)
     assert head.step("mount_stop") == head.step("mount_start", f"id() {{ echo {last}; }}") == ""
     owners = head.sh(f"cd {MOUNT}; stat -c %u:%g . a b other").split()
-    assert owners == [f"{last}:{last}"] * 3 + ["7:7"]
+    assert owners == [f"{last}:{last}"] * 3 + ["4001:4001" if last == 4002 else "4002:4002"]
     assert ".vastsky-owner" not in head.sh(f"ls -A {MOUNT}")
+
+
+@pytest.mark.long
+def test_the_ids_of_a_full_file_system_are_exchanged(head, device):
+    mount = Mount(create=True, owner="db")
+    head.configure(replace(NEW, serving=replace(NEW.serving, mount=mount)), device)
+    assert head.step("mount_start", "id() { echo 4001; }") == ""
+    assert "No space" in head.sh(f"cd {MOUNT}; install -d -o 4002 other; {FILL_BLOCKS}")
+    assert head.step("mount_stop") == head.step("mount_start", "id() { echo 4002; }") == ""
+    assert head.sh(f"cd {MOUNT}; stat -c %u . other").split() == ["4002", "4001"]
 
 
 @pytest.mark.long

@@ -46,6 +46,8 @@ class SettingsDirectory:
         try:
             self.path.mkdir(0o700, parents=True, exist_ok=True)
             if not self.has("steps"):
+                program = resources.files(__package__).joinpath("owners.py")
+                self._replace("owners.py", program.read_bytes())
                 self._replace("steps", steps_script())
             for name, text in files.items():
                 if name.startswith("etc/"):
