@@ -128,6 +128,18 @@ def test_concurrent_claims_get_the_free_addresses_or_no_volume(run: Run, source:
     run(body, TWO_HOSTS)
 
 
+@pytest.mark.parametrize("answering", [(100, 102), (100, 101, 102)], ids=["machines", "proxy"])
+def test_a_claim_prefers_an_address_for_which_nobody_answers(run: Run, answering: Any) -> None:
+    async def body(cluster: SimCluster, driver: Driver, _: Driver) -> None:
+        for host in cluster.world.hosts.values():
+            host.kernel.neighbours = {f"192.0.2.{n}": "02:00:00:00:00:07" for n in answering}
+        await driver.create("v", FILES, parameters=CLASS)
+        assert served(cluster, (await share_view(cluster, "v")).head, "v")
+        assert cluster.state_of("v").serving.ip == "192.0.2.101" or 101 in answering
+
+    run(body, TWO_HOSTS)
+
+
 def test_refusal_leaves_no_new_volume_but_keeps_a_used_one(run: Run) -> None:
     async def body(cluster: SimCluster, driver: Driver, _: Driver) -> None:
         for host in cluster.world.hosts.values():

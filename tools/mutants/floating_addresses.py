@@ -3,6 +3,7 @@
 from tools.mutants.mutant import mutant
 
 _STEPS = "tests/transports/served/test_network_steps.py::test_"
+_NEW = "tests/sim/test_new_addresses.py::test_"
 
 MUTANTS = (
     mutant(
@@ -18,5 +19,19 @@ MUTANTS = (
         "vastskyd/kernel/addresses.py",
         (" if each not in floating)", ")"),
         _STEPS + "a_floating_address_is_neither_an_address_nor_a_network_of_the_host",
+    ),
+    mutant(
+        "floating-taken",
+        "a volume gets the address of another machine",
+        "vastskyd/manager/features/new_addresses.py",
+        ("if found and serving.ip", "if False and serving.ip"),
+        _NEW + "an_address_in_use_is_refused_unless_forced[iscsi]",
+    ),
+    mutant(
+        "floating-withdrawn",
+        "an address that a head is just withdrawing is refused",
+        "vastskyd/manager/features/new_addresses.py",
+        ("await clock.sleep(_CONFIRM_AFTER_S)", "pass"),
+        _NEW + "an_answer_that_ends_soon_is_no_obstacle",
     ),
 )

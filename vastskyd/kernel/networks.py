@@ -60,6 +60,12 @@ def linked_networks(floating: Container[str] = ()) -> tuple[str, ...] | None:
         return None
 
 
+def link_in(network: str, floating: Container[str] = ()) -> str:
+    """Returns the interface that gets the network's floating addresses, or "". Raises OSError."""
+    index = _links(floating).get(network)
+    return "" if index is None else socket.if_indextoname(index)
+
+
 def set_links_down() -> None:
     """Sets all interfaces down, except for the loopback interface. Raises OSError."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as any_socket:

@@ -25,6 +25,7 @@ from vastskyd.manager.derived.metrics import manager_metrics
 from vastskyd.manager.derived.queries import QUERIES
 from vastskyd.manager.early_requests import answer_when_ready
 from vastskyd.manager.event_log import log_event
+from vastskyd.manager.features.new_addresses import check_new_address
 from vastskyd.manager.features.table import EXTENSIONS, HEAD_QUERIES, JOB_TYPES
 from vastskyd.manager.managers import begin_generation
 from vastskyd.manager.network_monitor import NetworkMonitor
@@ -544,6 +545,7 @@ class Manager:
         raise InvalidError(f"the manager does not handle {peer_requests.method_of(type(request))}")
 
     async def _execute_change(self, request: requests.ChangeRequest, may_wait: bool) -> Record:
+        await check_new_address(self._context, self._issuer, self._peers, self._clock, request)
         if request.dry_run:
             context = self._context()
             return without_effect(with_obstacle(context, execute(context, self._issuer, request)))

@@ -178,6 +178,9 @@ class NodeAgent:
                 peer in self._managers.hosts
             ):
                 return await query_gateway(head, request, self._kernel.volume_target, self._clock)
+            case peer_requests.ProbeAddress(address=address) if peer in self._managers.hosts:
+                holder = await self._kernel.volume_target.address_holder(address)
+                return peer_requests.AddressHolder(holder=holder)
             case peer_requests.Probe() if peer in self._managers.hosts:
                 reached = await self._peers.probe(request.node, request.addresses, request.port)
                 return peer_requests.ProbeResult(reached=reached)

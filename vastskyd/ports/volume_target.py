@@ -151,6 +151,11 @@ class VolumeTarget(Protocol):
     async def linked_networks(self) -> tuple[str, ...] | None:
         """Returns those of `networks` whose interface has a carrier; None if that is unknown."""
 
+    async def address_holder(self, address: str) -> str:
+        """Asks the address's network whether a machine has it, for less than a second. Returns its
+        link-layer address, "localhost" for this host, or "" if none answers or none can be asked.
+        `address` has a prefix length."""
+
     async def unmet(self, needs: Sequence[Need]) -> list[Unmet]:
         """Returns the units, users, programs and kernel modules that this host is known to lack.
         This starts no unit, and accesses no volume."""

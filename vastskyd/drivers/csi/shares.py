@@ -1,10 +1,13 @@
 """Provides a claim as an NFS share, which pods on several nodes can mount."""
 
 import asyncio
+import logging
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from ipaddress import ip_network
+
+from msgspec.structs import replace
 
 from vastskyd.drivers import claims
 from vastskyd.drivers.csi import arguments, catalog
@@ -12,9 +15,12 @@ from vastskyd.drivers.csi.messages import Message
 from vastskyd.model.api import requests, views
 from vastskyd.model.errors import BusyError, ConflictError, ExistsError, InvalidError, NoSpaceError
 
+log = logging.getLogger(__name__)
+
 UNSERVED_LABEL = "csi-unserved"
 """Marks a clone that no pod can have used, and that may therefore be deleted."""
 _COLLISIONS_MAX = 64
+_ANSWERS_MAX = 3  # each costs two seconds
 _UNMOUNT_S = 30.0
 _RECONNECT_S = 60.0  # a failover, a client's lease time, and the head's report
 
@@ -60,18 +66,40 @@ class NewShare:
         await claims.complete(host, unchanged, f"share {volume.name} did not start")
 
     async def _start(self, new: Callable[..., requests.NewShare]) -> requests.JobStarted:
-        """The manager refuses an address that another call has taken meanwhile. Kubernetes would
-        take its other conflicts, such as a missing NFS server, for a creation in progress."""
+        """The manager refuses an address that another call has taken meanwhile, or for which a
+        machine answers. Kubernetes would take its other conflicts, such as a missing NFS server,
+        for a creation in progress."""
         taken = await self._taken()
+        answered: set[str] = set()
         for _ in range(_COLLISIONS_MAX):
-            ip = self._free_address(taken)
-            request = new(address=f"{ip}/{self._addresses.prefix_length}", nfs=self._nfs)
+            ip, force = self._choose(taken, answered)
+            address = f"{ip}/{self._addresses.prefix_length}"
+            request = new(address=address, nfs=self._nfs, force_address=force)
             try:
                 return await self._host.ask(request, requests.JobStarted)
             except ConflictError as error:
-                if ip not in (taken := await self._taken()):
+                if ip in (taken := await self._taken()):
+                    continue
+                if force or not await self._could_force(request):
                     raise InvalidError(error.message, hint=error.hint) from error
+                log.warning("%s", error.message)
+                answered.add(ip)
         raise ConflictError("other claims keep taking the free addresses")
+
+    def _choose(self, taken: set[str], answered: set[str]) -> tuple[str, bool]:
+        """Returns a free address, and whether to force it. A cloud's network answers for all
+        addresses that are reserved for the heads, and a claim has no option for that."""
+        if len(answered) < _ANSWERS_MAX:
+            with suppress(NoSpaceError):
+                return self._free_address(taken | answered), False
+        return self._free_address(taken), True
+
+    async def _could_force(self, request: requests.NewShare) -> bool:
+        with suppress(ConflictError):
+            trial = replace(request, force_address=True, dry_run=True)
+            await self._host.ask(trial, requests.JobStarted)
+            return True
+        return False
 
     async def _taken(self) -> set[str]:
         found = await self._host.ask(requests.ListVolumes(brief=True), views.VolumeList)

@@ -315,6 +315,18 @@ class FindSessions(Record):
     end: bool = False
 
 
+class ProbeAddress(Record):
+    """Manager to head, before a volume first gets a floating address. Answer: AddressHolder."""
+
+    address: str
+    """With its prefix length."""
+
+
+class AddressHolder(Record):
+    holder: str = ""
+    """The link-layer address that has answered, "localhost" for the head itself, or empty."""
+
+
 class SetChecklist(Record):
     """Manager to head: check this periodically, and report the findings with `digest`. That is
     empty if there is nothing to check. Answer: Done."""
@@ -482,6 +494,7 @@ _NODE_METHODS: Methods = {
     "read_gateway": (ReadGateway, GatewayCounters),
     "find_versions": (FindVersions, FoundVersions),
     "find_sessions": (FindSessions, ShareSessionList),
+    "probe_address": (ProbeAddress, AddressHolder),
     "set_checklist": (SetChecklist, Done),
     "tell_trust": (TellTrust, Trusting),
     "start_member": (StartMember, Done),

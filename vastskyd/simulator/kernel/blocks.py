@@ -272,6 +272,7 @@ class KernelState:
         self.rejected_options: set[str] = set()  # of mounts
         self.missing_packages: dict[str, str] = {}
         self.networks: tuple[str, ...] = ()
+        self.neighbours: dict[str, str] = {}  # by IP address, the MAC address that answers
         self.without_carrier: set[str] = set()  # some of `networks`
         self.blocks: dict[str, Block] = {}
         self.links: dict[str, str] = {}

@@ -107,6 +107,10 @@ class FakeVolumeTarget:
     async def networks(self) -> tuple[str, ...]:
         return self._kernel.networks
 
+    async def address_holder(self, address: str) -> str:
+        self._door.check()
+        return self._kernel.neighbours.get(address.partition("/")[0], "")
+
     async def linked_networks(self) -> tuple[str, ...] | None:
         known, down = self._kernel.networks, self._kernel.without_carrier
         return tuple(each for each in known if each not in down) if known else None

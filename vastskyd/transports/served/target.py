@@ -22,6 +22,7 @@ from vastskyd.model.state.needs import MountPointState, Need, Unmet
 from vastskyd.ports.volume_target import CommonFaultError, PendingStep, ServedVolume, ServiceStatus
 from vastskyd.transports.iscsi.volume_target import IscsiVolumes
 from vastskyd.transports.served import (
+    address_probe,
     clients,
     file_system,
     holders,
@@ -241,6 +242,9 @@ class ServedVolumes:
 
     async def linked_networks(self) -> tuple[str, ...] | None:
         return linked_networks(self._floating())
+
+    async def address_holder(self, address: str) -> str:
+        return await address_probe.holder(address, self._floating())
 
     async def unmet(self, needs: Sequence[Need]) -> list[Unmet]:
         return await unmet(needs, self.systemd)

@@ -23,11 +23,19 @@ class ListShares(Paged):
 class NewShare(JobRequest, kw_only=True):
     """Base of the requests that start a share. It needs `nfs`, `smb` or both."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"time_machine": 5, "domain_join": 5, "dns": 5}
+    ADDED: ClassVar[Mapping[str, int]] = {
+        "time_machine": 5,
+        "domain_join": 5,
+        "dns": 5,
+        "force_address": 8,
+    }
 
     address: str
     """The floating IP address that clients mount, with its prefix length, such as `192.0.2.10/24`.
     All of the share's heads need an interface in that network."""
+    force_address: bool = False
+    """Use a new address even if another machine answers for it, as a proxy or a cloud's network
+    can."""
     nfs: tuple[NfsAccess, ...] = ()
     """The networks that may mount the share over NFS. API: Each has `network`, and optionally
     `read_only`, `root_squash`, `all_squash` and `insecure`."""
@@ -92,7 +100,12 @@ class ShareVolume(NewShare):
 class SetShare(JobRequest):
     """Changes a share. Omitted settings stay unchanged."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"time_machine": 5, "domain_join": 5, "dns": 5}
+    ADDED: ClassVar[Mapping[str, int]] = {
+        "time_machine": 5,
+        "domain_join": 5,
+        "dns": 5,
+        "force_address": 8,
+    }
 
     volume: str
     nfs: tuple[NfsAccess, ...] | None = None
@@ -105,6 +118,9 @@ class SetShare(JobRequest):
     """Turn SMB on or off. The users are kept."""
     address: str = ""
     """A new floating IP address with its prefix length. Clients must mount the share again."""
+    force_address: bool = False
+    """Use a new address even if another machine answers for it, as a proxy or a cloud's network
+    can."""
     gateway: str | None = None
     """The router for clients in other networks; empty for the head's gateway in that network."""
     standby: tuple[NodeId, ...] | None = None

@@ -1,0 +1,109 @@
+"""Refuses a new floating address that another machine has. A failover or move never probes: that
+would cost time, and the former head may still answer."""
+
+from collections.abc import Callable
+from typing import Final
+
+from vastskyd.manager.commands.dispatch import execute
+from vastskyd.manager.commands.join import Issuer
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.model.api import requests
+from vastskyd.model.cluster.records import Role, Volume
+from vastskyd.model.cluster.serving import Serving
+from vastskyd.model.errors import ConflictError, UnreachableError, VastskyError
+from vastskyd.model.ids import NodeId
+from vastskyd.model.protocol.peer_requests import AddressHolder, ProbeAddress
+from vastskyd.ports.host import Clock
+from vastskyd.ports.peers import Peers
+
+_WITH_ADDRESS: Final = (
+    requests.ServeVolume, requests.ServeMount, requests.NewShare, requests.SetShare,
+    requests.NewStore, requests.SetStore,
+)  # fmt: skip
+_ANSWER_S = 3.0
+_HEADS_MAX = 3
+# A volume's address is removed from the records a moment before its head withdraws it.
+_CONFIRM_AFTER_S = 2.0
+
+
+async def check_new_address(
+    current: Callable[[], PlanningContext],
+    issuer: Issuer,
+    peers: Peers,
+    clock: Clock,
+    request: requests.ChangeRequest,
+) -> None:
+    """Raises ConflictError if a machine keeps answering for the address that the request would add
+    to the cluster. The request may proceed if no head can tell."""
+    if not isinstance(request, _WITH_ADDRESS) or not request.address or request.force_address:
+        return
+    trial = current()
+    known = _addresses(trial)
+    try:
+        execute(trial, issuer, request)
+    except VastskyError:
+        return  # the request's own refusal says more
+    for volume in trial.records.volumes.values():
+        if (serving := volume.serving) and serving.address and serving.ip not in known:
+            found = await _find_holder(peers, clock, _heads(trial, volume, serving), serving)
+            # A concurrent request may have given the address to a volume meanwhile.
+            if found and serving.ip not in _addresses(current()):
+                raise _refusal(serving.ip, *found)
+            return
+
+
+def _addresses(context: PlanningContext) -> set[str]:
+    return {each.serving.ip for each in context.records.volumes.values() if each.serving}
+
+
+def _heads(context: PlanningContext, volume: Volume, serving: Serving) -> list[NodeId]:
+    """Returns the heads that can probe. The volume's own come first, because another site can have
+    a network with the same addresses."""
+    attachment, statuses = volume.user_attachment(), context.node_status
+    own = [*([attachment.head] if attachment else []), *volume.standby]
+    others = [
+        node.id
+        for node in context.records.nodes.values()
+        if Role.HEAD in node.roles and serving.network in statuses[node.id].networks
+    ]
+    return [
+        head
+        for head in dict.fromkeys(own or others)
+        if statuses[head].online and not statuses[head].lacks_network(serving)
+    ][:_HEADS_MAX]
+
+
+async def _find_holder(
+    peers: Peers, clock: Clock, heads: list[NodeId], serving: Serving
+) -> tuple[NodeId, str] | None:
+    """Returns the head that has probed, and who has answered it twice."""
+    for head in heads:
+        try:
+            if not await _probe(peers, head, serving):
+                return None
+            await clock.sleep(_CONFIRM_AFTER_S)
+            holder = await _probe(peers, head, serving)
+        except UnreachableError:
+            return None  # the user would wait for each head in turn
+        except VastskyError:
+            continue  # its release cannot probe
+        return (head, holder) if holder else None
+    return None
+
+
+async def _probe(peers: Peers, head: NodeId, serving: Serving) -> str:
+    answer = await peers.call(head, ProbeAddress(address=serving.address), _ANSWER_S)
+    return answer.holder if isinstance(answer, AddressHolder) else ""
+
+
+def _refusal(ip: str, head: NodeId, holder: str) -> ConflictError:
+    if holder == "localhost":
+        return ConflictError(
+            f"{ip} is an address of {head}",
+            hint=f"choose an unused address, or remove it from {head}'s network configuration",
+        )
+    return ConflictError(
+        f"{ip} is in use: {holder[:64]} answers for it in the network of {head}",
+        hint="choose an unused address; if the answer comes from a proxy or from a cloud's"
+        " network, add --force-address",
+    )
