@@ -72,7 +72,7 @@ function configure(volume) {
         values: { units: units.join(" "), address, host_network, owner, mkfs: false },
         intro: () => h("p", null, format(
             _("The host that the volume is attached to mounts it at $0, and then starts the services."),
-            `/srv/vastsky/${volume.name}`)),
+            volume.service?.mount_point || `/srv/vastsky/${volume.name}`)),
         fields: () => [
             {
                 name: "units", label: _("Services (optional)"),

@@ -125,6 +125,16 @@ def test_completion_offers_the_units_that_the_heads_allow(cluster: FakeCluster) 
     assert offered("--mount") == ["a", "b", "c", "d"]
 
 
+def test_completion_offers_mount_points_and_options(cluster: FakeCluster) -> None:
+    def offered(option: str, typed: str) -> list[str]:
+        found = ShellComplete(main, {}, "", "").get_completions(["volume", "serve", option], typed)
+        return [each.value for each in found]
+
+    cluster.nodes = (replace(cluster.nodes[0], allowed_mount_points=("/data", "/var/www")),)
+    assert offered("--mount-point", "/v") == ["/var/www"]
+    assert offered("--mount-options", "noatime,no") == ["noatime,nodiratime", "noatime,noexec"]
+
+
 @pytest.mark.parametrize("protected", [True, False])
 @pytest.mark.usefixtures("attended")
 def test_a_long_check_for_data_is_explained(run, cluster, monkeypatch, protected) -> None:

@@ -6,6 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from tests.sim.cluster import POLICY, SimCluster
+from tests.sim.fixtures.recovery import RECORDED_S, lose, recover
 from tests.sim.fixtures.releases import run_older
 from tests.sim.served import (
     OTHER_UNIT,
@@ -27,6 +28,7 @@ from vastskyd.model.api import requests
 from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.state.needs import MountPointFault, MountPointState
+from vastskyd.model.units import MIB
 
 N1, N2 = NodeId("n1"), NodeId("n2")
 DEFAULT, MYSQL, WWW, HTML = "/srv/vastsky/v", "/var/lib/mysql", "/var/www", "/var/www/html"
@@ -175,6 +177,26 @@ async def test_a_volume_with_its_own_mount_point_can_be_renamed(cluster: SimClus
     await cluster.ask(requests.RenameVolume(volume="v", name="w"))
     await cluster.until("renamed", 10, lambda: served_on(cluster, "n2", "w").name == "w")
     assert (await until_state(cluster, "serving", "w")).mount_point == MYSQL
+
+
+@simulated(lambda: SimCluster(5))
+async def test_a_recovery_gives_a_recorded_path_to_one_volume(cluster: SimCluster) -> None:
+    await cluster.do(requests.CreateVolume(name="old", size_bytes=8 * MIB, copies=1))
+    await serve(cluster, "old", mount_point=WWW)
+    await asyncio.sleep(RECORDED_S)
+    host = (await cluster.volume("old")).segments[0].legs[0].node
+    cluster.world.power_cut(host)
+    await asyncio.sleep(15)
+    await cluster.ask(requests.StopServing(volume="old"))
+    await cluster.create("new")
+    await serve(cluster, "new", mount_point=HTML, mount_options="noatime")
+    before = cluster.state_of("new").serving
+    await asyncio.sleep(RECORDED_S)
+    await lose(cluster)
+    cluster.power_on(host)
+    (note,) = (await recover(cluster)).notes
+    assert note.startswith(f"volume old is no longer served at {WWW}, because volume new")
+    assert (cluster.state_of("old").serving, cluster.state_of("new").serving) == (None, before)
 
 
 @pytest.mark.parametrize("settings", [{"mount_point": MYSQL}, {"mount_options": "noatime"}])

@@ -35,6 +35,12 @@ _SHUTDOWN, _WITHOUT_FLUSH = 0x8004587D, struct.pack("I", 2)
 _HELD = "mounted elsewhere"
 
 
+async def on_head(head: Head, call: Awaitable[T]) -> T:
+    """Makes `run_on_head` run the call's commands on this head."""
+    _HEAD.set(head)
+    return await call
+
+
 async def run_on_head(argv: Sequence[str], timeout_s: float, *, ok=(0,), **_) -> Outcome:
     """Replaces `subprocesses.run`. A command takes virtual time only while it waits at a gate."""
     head, now_s = _HEAD.get(), asyncio.get_running_loop().time
@@ -146,8 +152,7 @@ class RealTarget(FakeVolumeTarget):
         return self._served_volumes
 
     async def _on_head(self, call: Awaitable[T]) -> T:
-        _HEAD.set(self._head)
-        return await call
+        return await on_head(self._head, call)
 
     async def served(self):
         known = self._kernel.served
@@ -157,6 +162,9 @@ class RealTarget(FakeVolumeTarget):
     async def status(self, volume):
         is_known = volume in self._kernel.served
         return await self._on_head(self._real.status(volume)) if is_known else ServiceStatus()
+
+    async def inspect_mount_points(self, paths):
+        return await self._real.inspect_mount_points(paths) if self._head.is_booted else []
 
     async def serve(self, volume):
         assert volume.serving.mount is not None

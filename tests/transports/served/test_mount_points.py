@@ -50,6 +50,15 @@ def test_the_directory_is_created_or_covered_but_never_removed(head, device):
     assert head.sh(f"ls {PATH}").split() == ["local"]
 
 
+@pytest.mark.long
+def test_the_record_of_connections_is_replaced_after_a_recursive_chown(head, device):
+    head.configure(at(PATH, NEW, create=True), device)
+    assert head.step("mount_start") == ""
+    head.sh(f"touch {PATH}/.vastsky/untrusted; chown -R 4001 {PATH}")
+    assert head.step("mount_stop") == head.step("mount_start") == ""
+    assert head.sh(f"find {PATH}/.vastsky -printf %U") == "0"
+
+
 @pytest.mark.parametrize("link", ["/srv/app", "/srv/app/lib", PATH])
 def test_the_step_follows_no_link(head, device, link):
     head.sh(f"mkdir -p /srv/other $(dirname {link}); ln -s /srv/other {link}")

@@ -57,8 +57,12 @@ check_quotas() {
 
 # For tickle.py. Without lost+found, the service may not tolerate a directory that it cannot read.
 prepare_record() {
-    [[ -n $IN_NAMESPACE${HOST_NETWORK_IP:-} && -z $SMB_GROUP && -d $MOUNT/lost+found ]] || return 0
-    [[ -e $MOUNT/.vastsky ]] || mkdir -m 700 "$MOUNT/.vastsky" || true # the volume may be full
+    local record=$MOUNT/.vastsky
+    [[ -n $IN_NAMESPACE${HOST_NETWORK_IP:-} && -z $SMB_GROUP ]] || return 0
+    [[ -d $MOUNT/lost+found || -d $record ]] || return 0
+    # Packages run `chown -R` on their data directory, but only root's record can be trusted.
+    [[ ! -d $record || -O $record ]] || rm -rf --one-file-system "$record" || true
+    [[ -e $record ]] || mkdir -m 700 "$record" || true # the volume may be full
 }
 
 # An object store must not take over a volume that was named by mistake. Part 0 is the index.

@@ -1,0 +1,101 @@
+"""A service that knows only its own data directory runs on a volume."""
+
+import asyncio
+
+import pytest
+
+from tests.stories.site_fixtures import MOUNT, story
+from vastskyd.head.standby_checks import MOUNT_POINTS_AGAIN_S
+
+DATA, OTHER = "/var/lib/db", "/home/db"
+# Like a packaged unit, it does not depend on the volume, and has a sandbox.
+UNIT = f"""[Service]
+    User=db
+    ProtectSystem=full
+    ExecStartPre=sh -c 'echo start >>{DATA}/starts && sync {DATA}/starts {DATA}'
+    ExecStart=sleep infinity"""
+SERVE = "volume serve db --mount"
+with_paths = story(allowed_mount_points=(DATA, OTHER))
+
+
+async def serve_imported(site) -> str:
+    """Each head has the data that its package has created. The unit cannot write to that of n1."""
+    for number, head in enumerate((site.n1, site.n2)):
+        head.add_accounts(db=4001 + number)
+        head.install("db.service", UNIT)
+        head.sh(f"install -d -o db {DATA}; touch {DATA}/local")
+    site.n1.sh(f"chown root {DATA}")
+    site.n1.sh("install -d -o db /srv/old; echo rows >/srv/old/table")
+    await site.create(mkfs="mkfs.ext4 -q -d /srv/old {}")
+    await asyncio.sleep(MOUNT_POINTS_AGAIN_S + 1)
+    options = f"--mount-point {DATA} --mount-options noatime --owner db --unit db.service"
+    return await site.run(f"{SERVE} {options}")
+
+
+def starts(head) -> int:
+    return len(head.sh(f"cat {DATA}/starts").split())
+
+
+@with_paths
+async def test_a_service_moves_with_its_data_directory(site):
+    output = await serve_imported(site)
+    assert f"is served on n1 at {DATA}, with db.service" in output
+    assert f"the files in {DATA} on n1 are hidden" in output
+    await site.run("volume move db n2")
+    assert (site.n2.sh(f"cat {DATA}/table"), starts(site.n2)) == ("rows", 2)
+    assert "noatime" in site.n2.sh(f"findmnt -no OPTIONS {DATA}")
+    assert site.n1.sh(f"ls -A {DATA}") == "local"
+
+
+@pytest.mark.long
+@with_paths
+async def test_a_head_takes_over_while_its_local_copy_runs(site):
+    await serve_imported(site)
+    site.n2.sh("systemctl start db.service")  # as a package upgrade does
+    assert site.n2.sh(f"ls {DATA}").split() == ["local", "starts"]
+    site.power_cut("n1")
+    await site.reaches("serving", "n2")
+    assert (site.n2.sh(f"cat {DATA}/table"), starts(site.n2)) == ("rows", 2)
+
+
+@pytest.mark.long
+@with_paths
+async def test_refusals_and_a_rename_do_not_interrupt_the_service(site):
+    await serve_imported(site)
+    site.n1.sh(f"ln -s /etc {OTHER}")
+    for options, reason in (
+        ("--mount-point /etc", "/etc cannot be a mount point"),
+        ("--mount-point /var/www", "n1 does not allow the mount point /var/www"),
+        (f"--mount-point {OTHER}", f"{OTHER} is a symbolic link"),
+        ("--mount-options nobarrier", "'nobarrier' is not supported"),
+    ):
+        assert reason in await site.refused(f"{SERVE} {options}")
+    await site.run("volume rename db main")
+    assert f"is served on n1 at {DATA}" in await site.run("volume serve main --mount")
+    assert starts(site.n1) == 1
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("options", "reason"),
+    [("--mount-options prjquota", "tune2fs -Q prjquota"), (f"--mount-point {OTHER}", "db.service")],
+)
+@with_paths
+async def test_a_change_that_fails_is_undone(site, options, reason):
+    await serve_imported(site)
+    output = await site.refused(f"{SERVE} {options}")
+    assert "is not served with the new settings" in output
+    assert reason in output
+    assert "its state is serving" in output
+    assert (site.n1.shown("db.service", "ActiveState"), starts(site.n1)) == ("active", 2)
+    await site.run("volume move db n2")
+
+
+@pytest.mark.long
+@with_paths
+async def test_the_volume_returns_to_the_default_path(site):
+    await serve_imported(site)
+    await site.run(f"{SERVE} --no-units --mount-point {OTHER}")
+    await site.run(f"{SERVE} --mount-point {MOUNT}")
+    assert site.n1.sh(f"cat {MOUNT}/table") == "rows"
+    assert site.n1.sh(f"find {DATA} {OTHER}").split() == [DATA, f"{DATA}/local", OTHER]
