@@ -25,6 +25,7 @@ from tools.mutants import (
     maintenance,
     managers,
     mending,
+    mount_points,
     moves,
     objects,
     parity,
@@ -48,6 +49,7 @@ from tools.mutants import (
 MUTANTS = (
     *quorum.MUTANTS,
     *readiness.MUTANTS,
+    *mount_points.MUTANTS,
     *epochs.MUTANTS,
     *fenced_users.MUTANTS,
     *floating_addresses.MUTANTS,

@@ -89,6 +89,7 @@ class StandbyChecks:
         self._since_s = {each: self._since_s.get(each, now_s) for each in found}
         lasting = [each for each in found if began_s - self._since_s[each] >= LASTING_S]
         self._publish(found=_findings(found), lasting=_findings(lasting))
+        self._publish(accounts=tuple(await self._target.accounts(self._checklist.needs)))
 
     def _publish(self, **changes: object) -> None:
         self._report = replace(self._report, **changes)
@@ -99,7 +100,7 @@ class StandbyChecks:
         networks = (each for each in needs if each.kind is NeedKind.NETWORK)
         down = [Unmet(need=n) for n in networks if linked is not None and n.name not in linked]
         others = [each for each in needs if each.kind is not NeedKind.NETWORK]
-        return [*down, *await self._target.unmet(others)]
+        return [*down, *await self._target.unmet(others, self._mount_points)]
 
     async def _faults(self) -> list[RouteFault]:
         routes = [

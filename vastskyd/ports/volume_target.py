@@ -14,7 +14,7 @@ from vastskyd.model.cluster.object_services import GatewayReport, LocatedVersion
 from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.errors import DeviceError
 from vastskyd.model.ids import VolumeId
-from vastskyd.model.state.needs import MountPointState, Need, Unmet
+from vastskyd.model.state.needs import Account, MountPointState, Need, Unmet
 
 
 class PreviousVersion(msgspec.Struct, frozen=True):
@@ -156,9 +156,13 @@ class VolumeTarget(Protocol):
         link-layer address, "localhost" for this host, or "" if none answers or none can be asked.
         `address` has a prefix length."""
 
-    async def unmet(self, needs: Sequence[Need]) -> list[Unmet]:
-        """Returns the units, users, programs and kernel modules that this host is known to lack.
-        This starts no unit, and accesses no volume."""
+    async def unmet(self, needs: Sequence[Need], mount_points: Sequence[str] = ()) -> list[Unmet]:
+        """Returns the units, accounts, programs, files and kernel modules that this host is known
+        to lack, except at `mount_points`. This starts no unit, and accesses no volume."""
+
+    async def accounts(self, needs: Sequence[Need]) -> list[Account]:
+        """Returns the ids of the units' users and groups, and of the users among the needs. It
+        returns none if there are no units, or if the ids cannot be determined."""
 
     async def inspect_mount_points(self, paths: Sequence[str]) -> list[MountPointState]:
         """Returns the state of those paths that overlap no served volume. It accesses no volume."""

@@ -44,7 +44,7 @@ def root(tmp_path):
         ("DynamicUser=no\nUser=no-such-user", {"lacks": need("user", "no-such-user")}),
         (starts("/bin/db") + "User=root\nRootImage=\nLoadState=loaded", None),
         (starts("/bin/gone", ignore="yes"), None),
-        (starts("/bin/gone") + "RootImage=/var/db.raw", None),
+        (starts("/bin/gone") + "RootImage=/srv/db.raw", None),
         (starts("/srv/vastsky/db/run") + starts("/opt/db/run") + starts("/home/db/run"), None),
         (starts("/opt/loop"), None),
         ("User=no-such-user\nDynamicUser=yes", None),
@@ -54,6 +54,12 @@ def root(tmp_path):
 async def test_units(root, shown, expected):
     found = await unmet([UNIT], Mock(show=AsyncMock(return_value={UNIT.name: shown})), root)
     assert found == ([] if expected is None else [Unmet(need=UNIT, **expected)])
+
+
+async def test_files_at_a_mount_point_are_not_missed(root):
+    systemd = Mock(show=AsyncMock(return_value={UNIT.name: starts("/opt/app/bin/run")}))
+    assert await unmet([UNIT], systemd, root) != []
+    assert await unmet([UNIT], systemd, root, ["/opt/app"]) == []
 
 
 async def test_the_rest_is_checked_while_systemd_does_not_answer(root):

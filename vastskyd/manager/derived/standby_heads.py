@@ -17,12 +17,13 @@ from vastskyd.model.cluster.network import data_port
 from vastskyd.model.cluster.records import Role, Transport, Volume
 from vastskyd.model.ids import ANY_HEAD, NodeId
 from vastskyd.model.protocol.peer_requests import SetChecklist
-from vastskyd.model.state.needs import Checklist, Need, Requirements, StorageHost
+from vastskyd.model.state.needs import Checklist, Need, NeedKind, Requirements, StorageHost
 
 _SHOWN_MAX = 3
 # Pairs of a volume and a head, in each group that may have an obstacle.
 _EXAMINED_MAX = 3000
 _REBOOT_MAX_S = 900.0
+_NAMES_ACCOUNTS = (NeedKind.UNIT, NeedKind.USER)
 
 
 def checklists(context: PlanningContext) -> dict[NodeId, SetChecklist]:
@@ -34,6 +35,8 @@ def checklists(context: PlanningContext) -> dict[NodeId, SetChecklist]:
         for head in (*group.standby, *group.users):
             needs[head].update(group.needs)
             transports[head].add(group.transport)
+        for head in _heads_with_units(context, group):
+            needs[head].update(each for each in group.needs if each.kind in _NAMES_ACCOUNTS)
     stores = (nodes[each] for each in sorted(indexes.disks_of) if each in nodes)
     hosts = tuple(StorageHost(node=n.id, addresses=n.addresses, port=n.port) for n in stores)
     hosts_digest, found = digest_of(Checklist(hosts=hosts)), {}
@@ -44,10 +47,18 @@ def checklists(context: PlanningContext) -> dict[NodeId, SetChecklist]:
         alias = head if ANY_HEAD in nodes else ANY_HEAD
         ports = {data_port(node, each) for each in transports[head] | transports[alias]}
         own = Checklist(needs=tuple(sorted(needs[head] | needs[alias])), ports=tuple(sorted(ports)))
-        digest = digest_of(own) + hosts_digest if ports else ""
+        digest = digest_of(own) + hosts_digest if ports or own.needs else ""
         if digest != status.report.readiness.checklist:
             found[head] = SetChecklist(checklist=replace(own, hosts=hosts), digest=digest)
     return found
+
+
+def _heads_with_units(context: PlanningContext, group: Requirements) -> list[NodeId]:
+    """Returns where the group's units run. Standby heads must have these heads' account ids."""
+    if not any(each.kind is NeedKind.UNIT for each in group.needs):
+        return []
+    volumes = map(context.records.volumes.__getitem__, context.records.indexes.requiring[group])
+    return [on.head for each in volumes if (on := each.user_attachment())]
 
 
 def unready_heads(context: PlanningContext) -> Iterator[tuple[NodeId, str, str]]:

@@ -8,11 +8,13 @@ from typing import NamedTuple
 
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.node_status import NodeStatus
+from vastskyd.manager.state.services import mount_problem
 from vastskyd.manager.state.support import TRANSPORT_HINTS, allow_hint, install_hint
 from vastskyd.model.cluster.keys import load_hint
 from vastskyd.model.cluster.network import data_port
 from vastskyd.model.cluster.records import LegState, Role, Volume
 from vastskyd.model.ids import NodeId
+from vastskyd.model.state.account_ids import Mismatch, mismatches
 from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.state.needs import (
     LASTING_S,
@@ -44,7 +46,15 @@ def obstacles(context: PlanningContext, volume: Volume, head: NodeId) -> tuple[H
     status = context.node_status[head]
     if not (status.online and status.fresh and head in context.records.nodes):
         return ()
-    checks = (_of_needs, _of_services, _of_link, _of_capabilities, _of_ports, _of_withheld)
+    checks = (
+        _of_needs,
+        _of_accounts,
+        _of_services,
+        _of_link,
+        _of_capabilities,
+        _of_ports,
+        _of_withheld,
+    )
     return tuple(each for check in checks for each in check(context, volume, head))
 
 
@@ -78,6 +88,12 @@ def _of_needs(context: PlanningContext, volume: Volume, head: NodeId) -> Iterato
 def _describe(unmet: Unmet, head: NodeId) -> tuple[str, str]:
     need = unmet.lacks or unmet.need
     name, what = need.name, "kernel module" if need.kind is NeedKind.MODULE else need.kind.value
+    if unmet.group:
+        remedy = f"on {head}, create it, for example with `groupadd --system {unmet.group}`"
+        return f"{head} lacks the group {unmet.group}, which {name} needs", remedy
+    if unmet.file:
+        remedy = f"on {head}, create it, or copy it from the volume's head"
+        return f"{head} lacks {unmet.file}, which {name} needs", remedy
     if unmet.state == "masked":
         return f"{name} is masked on {head}", f"on {head}, run `systemctl unmask {name}`"
     if unmet.state:
@@ -94,6 +110,27 @@ def _describe(unmet: Unmet, head: NodeId) -> tuple[str, str]:
     }[need.kind]
     of_unit = f", which {unmet.need.name} needs" if unmet.lacks else ""
     return f"{head} lacks the {what} {name}{of_unit}", f"on {head}, {remedy}"
+
+
+def _of_accounts(context: PlanningContext, volume: Volume, head: NodeId) -> Iterator[HeadObstacle]:
+    """The files have the ids of the head on which the units run. Its last report still counts after
+    it has failed, but not if the units failed there, perhaps because of these ids."""
+    on, serving = volume.user_attachment(), volume.serving
+    if on is None or serving is None or not serving.units or mount_problem(context, volume):
+        return
+    report = context.node_status[on.head].report
+    present = report.readiness.accounts if report and report.readiness else ()
+    for each in mismatches(serving, present, readiness_of(context.node_status[head]).accounts):
+        yield _describe_mismatch(each, volume, on.head, head)
+
+
+def _describe_mismatch(each: Mismatch, volume: Volume, own: NodeId, head: NodeId) -> HeadObstacle:
+    what = f"the user {each.name} has uid" if each.is_user else f"the group {each.name} has gid"
+    command = "usermod --uid" if each.is_user else "groupmod --gid"
+    remedy = f"on {head}, run `{command} {each.present} {each.name}`, and chown its files there"
+    if each.is_user and not (volume.serving and volume.serving.owner):
+        remedy += f", or run `vastskyctl volume serve {volume.name} --mount --owner {each.name}`"
+    return HeadObstacle(f"{what} {each.present} on {own}, but {each.other} on {head}", remedy)
 
 
 def _of_services(context: PlanningContext, volume: Volume, head: NodeId) -> Iterator[HeadObstacle]:

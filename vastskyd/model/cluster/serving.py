@@ -179,6 +179,10 @@ class Serving(SparseRecord):
         return "" if self.mount is None else self.mount.path
 
     @property
+    def owner(self) -> str:
+        return "" if self.mount is None else self.mount.owner
+
+    @property
     def mount_options(self) -> tuple[str, ...]:
         return () if self.mount is None else self.mount.options
 

@@ -55,11 +55,28 @@ class Checklist(SparseRecord):
 
 
 class Unmet(SparseRecord):
+    ADDED: ClassVar[Mapping[str, int]] = {"group": 8, "file": 8}
+
     need: Need
     state: str = ""
-    """The LoadState of a unit that exists but cannot be started."""
+    """The LoadState of a unit that exists but cannot be started. With `group` or `file`, it is the
+    text that a manager of 0.9.0 shows, which could not decode a new NeedKind."""
     lacks: Need | None = None
     """The missing program or user of a unit."""
+    group: str = ""
+    file: str = ""
+    """The missing file or directory of a unit."""
+
+
+class Account(SparseRecord):
+    """The ids of a user or a group on one head."""
+
+    name: str
+    gid: int
+    uid: int | None = None
+    """None for a group."""
+    unit: str = ""
+    """The unit that runs with the account; empty for the owner of a mount point."""
 
 
 class Findings(SparseRecord):
@@ -102,7 +119,7 @@ class MountPointState(SparseRecord):
 
 
 class ReadinessReport(SparseRecord):
-    ADDED: ClassVar[Mapping[str, int]] = {"mount_points": 8}
+    ADDED: ClassVar[Mapping[str, int]] = {"mount_points": 8, "accounts": 8}
 
     linked: tuple[str, ...] | None = None
     """The networks in which the head has an interface with a carrier; None if unknown."""
@@ -112,6 +129,7 @@ class ReadinessReport(SparseRecord):
     lasting: Findings = Findings()
     """The part of `found` that every check has confirmed for LASTING_S."""
     mount_points: tuple[MountPointState, ...] = ()
+    accounts: tuple[Account, ...] = ()
 
 
 class Requirements(NamedTuple):

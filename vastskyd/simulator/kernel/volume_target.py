@@ -13,7 +13,7 @@ from vastskyd.model.api.views.shares import ShareSession
 from vastskyd.model.cluster.object_services import LocatedVersion
 from vastskyd.model.errors import BusyError, DeviceError
 from vastskyd.model.ids import VolumeId
-from vastskyd.model.state.needs import MountPointState, Need, Unmet, service_needs
+from vastskyd.model.state.needs import Account, MountPointState, Need, Unmet, service_needs
 from vastskyd.model.units import GRAIN_BYTES
 from vastskyd.ports.volume_target import (
     CommonFaultError,
@@ -115,9 +115,14 @@ class FakeVolumeTarget:
         known, down = self._kernel.networks, self._kernel.without_carrier
         return tuple(each for each in known if each not in down) if known else None
 
-    async def unmet(self, needs: Sequence[Need]) -> list[Unmet]:
+    async def unmet(self, needs: Sequence[Need], mount_points: Sequence[str] = ()) -> list[Unmet]:
         self._door.check()
         return [Unmet(need=each) for each in needs if each.name in self._kernel.not_installed]
+
+    async def accounts(self, needs: Sequence[Need]) -> list[Account]:
+        self._door.check()
+        names = {each.name for each in needs}
+        return [each for each in self._kernel.accounts if (each.unit or each.name) in names]
 
     async def inspect_mount_points(self, paths: Sequence[str]) -> list[MountPointState]:
         self._door.check()

@@ -85,9 +85,15 @@ class Systemd:
         """Returns the lines NAME=VALUE of each unit."""
         if not units:
             return {}
-        command = ("systemctl", "show", f"--property={properties}", "--", *units)
-        outcome = await subprocesses.run(command, _QUERY_TIMEOUT_S)
-        return dict(zip(units, outcome.output.split("\n\n"), strict=False))
+        # With `Id`, every unit has at least one line, and an empty line separates it from the next.
+        command = ("systemctl", "show", f"--property=Id,{properties}", "--", *units)
+        output = (await subprocesses.run(command, _QUERY_TIMEOUT_S)).output
+        blocks = [output] if len(units) == 1 else output.split("\n\n")
+        if len(blocks) == len(units):
+            return dict(zip(units, blocks, strict=True))
+        # A command contains an empty line, and what follows it can look like any unit.
+        first, second = units[: len(units) // 2], units[len(units) // 2 :]
+        return await self.show(first, properties) | await self.show(second, properties)
 
 
 def inside(pid: int) -> tuple[str, ...]:

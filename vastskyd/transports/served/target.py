@@ -18,7 +18,7 @@ from vastskyd.model.cluster.object_services import LocatedVersion, ObjectService
 from vastskyd.model.cluster.serving import blank_check_s
 from vastskyd.model.errors import BusyError, DeviceError, VastskyError
 from vastskyd.model.ids import VolumeId
-from vastskyd.model.state.needs import MountPointState, Need, Unmet
+from vastskyd.model.state.needs import Account, MountPointState, Need, Unmet
 from vastskyd.ports.volume_target import CommonFaultError, PendingStep, ServedVolume, ServiceStatus
 from vastskyd.transports.iscsi.volume_target import IscsiVolumes
 from vastskyd.transports.served import (
@@ -39,7 +39,7 @@ from vastskyd.transports.served import (
 )
 from vastskyd.transports.served.announcer import Announcement
 from vastskyd.transports.served.directory import ROOT, Applied, SettingsDirectory
-from vastskyd.transports.served.needs import unmet
+from vastskyd.transports.served.needs import accounts, unmet
 from vastskyd.transports.served.systemd import Systemd, UnitState
 
 _SERVERS = {
@@ -246,8 +246,11 @@ class ServedVolumes:
     async def address_holder(self, address: str) -> str:
         return await address_probe.holder(address, self._floating())
 
-    async def unmet(self, needs: Sequence[Need]) -> list[Unmet]:
-        return await unmet(needs, self.systemd)
+    async def unmet(self, needs: Sequence[Need], mount_points: Sequence[str] = ()) -> list[Unmet]:
+        return await unmet(needs, self.systemd, mount_points=mount_points)
+
+    async def accounts(self, needs: Sequence[Need]) -> list[Account]:
+        return await accounts(needs, self.systemd)
 
     async def inspect_mount_points(self, paths: Sequence[str]) -> list[MountPointState]:
         return await asyncio.to_thread(mount_points.inspect, paths, self.root, self.proc)
