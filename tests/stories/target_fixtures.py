@@ -166,6 +166,9 @@ class RealTarget(FakeVolumeTarget):
     async def inspect_mount_points(self, paths):
         return await self._real.inspect_mount_points(paths) if self._head.is_booted else []
 
+    async def pending(self, volume):
+        return await self._on_head(self._real.pending(volume))
+
     async def serve(self, volume):
         assert volume.serving.mount is not None
         assert not volume.serving.address
