@@ -24,6 +24,7 @@ from vastskyd.model.errors import DeviceError
 from vastskyd.ports.volume_target import ServedVolume, ServiceStatus
 from vastskyd.simulator.kernel.volume_target import FakeVolumeTarget
 from vastskyd.transports.served.directory import ROOT
+from vastskyd.transports.served.polled_units import INVOCATIONS
 from vastskyd.transports.served.systemd import Systemd
 from vastskyd.transports.served.target import ServedVolumes
 
@@ -148,7 +149,10 @@ class RealTarget(FakeVolumeTarget):
     def _real(self) -> ServedVolumes:
         if self._served_volumes is None:
             root, proc = self._head.path(str(ROOT)), self._head.path("/proc")
-            self._served_volumes = ServedVolumes(_NoIscsi(), Systemd(), root, proc)
+            links = self._head.path(str(INVOCATIONS))
+            self._served_volumes = ServedVolumes(
+                _NoIscsi(), Systemd(), root, proc, invocations=links
+            )
         return self._served_volumes
 
     async def _on_head(self, call: Awaitable[T]) -> T:

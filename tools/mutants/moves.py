@@ -6,6 +6,8 @@ _RULE = "vastskyd/manager/rules/attachment/moves.py"
 _STATE = "vastskyd/manager/rules/attachment/move_state.py"
 _SERVICES = "vastskyd/head/volume_services.py"
 _SLOW = "tests/sim/test_slow_services.py::test_"
+_POLLED = "vastskyd/transports/served/polled_units.py"
+_POLLS = "tests/stories/test_idle_polls.py::test_"
 _TESTS = "tests/sim/test_moves.py::test_"
 _MATRIX = "tests/sim/test_move_matrix.py::test_move_ends_with_a_running_service"
 
@@ -72,5 +74,19 @@ MUTANTS = (
         _SERVICES,
         (" and not step.is_mount", ""),
         f"{_SLOW}new_settings_wait_for_a_file_system_check",
+    ),
+    mutant(
+        "service-poll-misses-a-stop",
+        "a poll takes a stopped unit without a process for running",
+        _POLLED,
+        ("if not invocation or invocation != known.invocation:", "if False:"),
+        f"{_POLLS}next_poll_notices_a_stopped_unit[oneshot]",
+    ),
+    mutant(
+        "service-poll-misses-a-crash",
+        "a poll takes a unit whose process has died for running",
+        _POLLED,
+        ("(self._proc / str(pid)).exists() if pid", "True if pid"),
+        f"{_POLLS}next_poll_notices_a_crash_before_the_unit_has_ended",
     ),
 )

@@ -40,6 +40,7 @@ from vastskyd.transports.served import (
 from vastskyd.transports.served.announcer import Announcement
 from vastskyd.transports.served.directory import ROOT, Applied, SettingsDirectory
 from vastskyd.transports.served.needs import accounts, unmet
+from vastskyd.transports.served.polled_units import INVOCATIONS, PolledUnits
 from vastskyd.transports.served.systemd import Systemd, UnitState
 
 _SERVERS = {
@@ -58,8 +59,12 @@ class ServedVolumes:
     proc: Path = Path("/proc")
     sys: Path = Path("/sys")
     interfaces: Callable[[], list[Interface]] = interfaces
+    invocations: Path = INVOCATIONS
     _announcements: dict[VolumeId, Announcement] = field(default_factory=dict, init=False)
     _refusals: dict[VolumeId, holders.Refusal] = field(default_factory=dict, init=False)
+
+    def __post_init__(self) -> None:
+        self._polled = PolledUnits(self.systemd, self.invocations, self.proc)
 
     def _directory(self, volume: VolumeId) -> SettingsDirectory:
         return SettingsDirectory(self.root / volume)
@@ -94,7 +99,7 @@ class ServedVolumes:
             return ServiceStatus(disconnected=applied is not None)
         if applied.volume.serving.address and directory.has("announced"):
             self._announcement(applied.volume).send()
-        states = await self.systemd.states(plan.units(applied.volume))
+        states = await self._polled.states(plan.units(applied.volume))
         mount = states.get(plan.unit("mount", volume))
         mounted = mount is not None and mount.running and directory.has("mounted")
         if self._has_lost_link(applied.volume, states):
@@ -224,7 +229,7 @@ class ServedVolumes:
         if applied is None or applied.volume.serving.mount is None:
             return await self.iscsi.initiators(volume)
         # vastskyd may not enter the namespace, but can read the sockets of a process in it.
-        states = await self.systemd.states(plan.tickler(applied.volume))
+        states = await self._polled.states(plan.tickler(applied.volume))
         ip, pids = plan.host_network_ip(applied.volume), (each.pid for each in states.values())
         return next((clients.of_process(pid, self.proc, ip) for pid in pids if pid), ())
 
@@ -391,6 +396,7 @@ class ServedVolumes:
         grows_first = is_urgent or bool(volume.serving.units)
         late_failures = await self._complete_mount(volume) if grows_first else []
         if old is not None or volume.serving.units:
+            self._polled.forget(plan.units(volume))
             await self.systemd.reset_failed(plan.units(volume))
         elif volume.serving.address and "index" in objects.steps(volume.objects):
             await self._start_before_index(volume)
