@@ -265,6 +265,12 @@ def blockable_site(tmp_path, set_up=EXT4):
         yield site, block
 
 
+# An unmount waits in deactivate_super if another program's sync(2) has reached the volume first.
+IN_FILE_SYSTEM = "ext4|jbd2|btrfs|sync|dio|deactivate_super"
+# A search by another test can keep the mount busy for a moment.
+UNMOUNT = "print('ready', flush=True)\nwhile libc.umount(path.encode()): pass"
+
+
 def await_write(site, process):
     """Waits until the program waits for a write. The file system has writes of its own."""
     in_flight = Path(f"/sys/block/{Path(site.device).name}/inflight")
@@ -272,7 +278,7 @@ def await_write(site, process):
 
     def waits():
         stacks = (Path(f"/proc/{pid}/stack").read_text() for pid in children.read_text().split())
-        is_in_file_system = any(re.search("ext4|jbd2|btrfs|sync|dio", each) for each in stacks)
+        is_in_file_system = any(re.search(IN_FILE_SYSTEM, each) for each in stacks)
         return is_in_file_system and in_flight.read_text().split()[1] != "0"
 
     block_until(waits, "the program waits for its write")
@@ -324,7 +330,7 @@ def test_the_unmount_of_another_device_explains_nothing(tmp_path, tmp_path_facto
         site.start(IN_TRANSIT, "$D")
         other.sh("echo new >volume/file")
         block()
-        await_write(other, other.space.start("umount", "/mnt/volume"))
+        await_write(other, other.start(UNMOUNT, "/mnt/volume"))
         assert site.fence() == f"refused: an unknown user of {device}"
 
 
@@ -333,7 +339,7 @@ def test_an_unmount_in_progress_is_no_unknown_user(tmp_path, set_up):
     with blockable_site(tmp_path, set_up) as (site, block):
         site.sh("echo new >volume/file")
         block()
-        await_write(site, site.space.start("umount", "/mnt/volume"))
+        await_write(site, site.start(UNMOUNT, "/mnt/volume"))
         assert site.fence("WRITES") == "killed 0"
 
 
