@@ -125,6 +125,12 @@ def test_completion_offers_the_units_that_the_heads_allow(cluster: FakeCluster) 
     assert offered("--mount") == ["a", "b", "c", "d"]
 
 
+def test_the_head_alone_grows_the_file_system_at_its_own_mount_point(run, cluster, monkeypatch):
+    serving(cluster, ServiceState.SERVING)
+    monkeypatch.setattr("vastskyd.cli.commands.volume.file_system.mounted_at", lambda _: "/var/www")
+    assert "/var/www grows automatically" in run("volume", "grow", "data", "--fs").stdout
+
+
 def test_completion_offers_mount_points_and_options(cluster: FakeCluster) -> None:
     def offered(option: str, typed: str) -> list[str]:
         found = ShellComplete(main, {}, "", "").get_completions(["volume", "serve", option], typed)

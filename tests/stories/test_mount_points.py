@@ -99,3 +99,15 @@ async def test_the_volume_returns_to_the_default_path(site):
     await site.run(f"{SERVE} --mount-point {MOUNT}")
     assert site.n1.sh(f"cat {MOUNT}/table") == "rows"
     assert site.n1.sh(f"find {DATA} {OTHER}").split() == [DATA, f"{DATA}/local", OTHER]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("path", [DATA, OTHER])
+@with_paths
+async def test_a_sandbox_that_hides_the_path_still_reaches_the_volume(site, path):
+    # These heads have too few device nodes for a private /dev.
+    settings = "[Service]\nPrivateDevices=no\nExecStartPre=ls /srv/volume"
+    site.install("vastsky-trim@.service.d/list.conf", settings)
+    await site.serve(f"--mount-point {path}")
+    site.n1.sh(f"systemctl start vastsky-trim@{(await site.volume('db')).id}")
+    assert "lost+found" in site.n1.log()
