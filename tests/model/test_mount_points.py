@@ -5,6 +5,7 @@ import pytest
 from vastskyd.model.cluster.serving import Mount, Serving
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.mount_points import checked_mount_options, checked_mount_point
+from vastskyd.model.state.needs import service_needs
 
 
 @pytest.mark.parametrize(
@@ -31,6 +32,13 @@ def test_unusable_paths(path: str) -> None:
 def test_other_options_are_refused(text: str) -> None:
     with pytest.raises(InvalidError, match="is not supported"):
         checked_mount_options(text)
+
+
+@pytest.mark.parametrize(("option", "is_needed"), [("grpquota", True), ("noatime", False)])
+def test_quotas_on_ext4_need_their_kernel_module(option: str, is_needed: bool) -> None:
+    mount = Mount(created=True, options=(option,))
+    needs = service_needs(Serving(initiators=(), user="", secret="", mount=mount))
+    assert any(each.name == "quota_v2" for each in needs) == is_needed
 
 
 def test_settings_without_a_path_or_options_keep_the_digest_of_release_0_9() -> None:

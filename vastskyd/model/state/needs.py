@@ -185,6 +185,8 @@ def service_needs(serving: Serving) -> list[Need]:
         needs += _all(NeedKind.USER, serving.mount.owner)
     if serving.mount.created:  # the type of other file systems is not recorded
         needs += _all(NeedKind.PROGRAM, "e2fsck")
+        if any(each.endswith("quota") for each in serving.mount.options):
+            needs += _all(NeedKind.MODULE, "quota_v2")
     if serving.address and serving.store is None and not serving.host_network:
         needs += _all(NeedKind.MODULE, "ipvlan", "veth")
     if serving.share and serving.share.nfs:
