@@ -58,7 +58,9 @@ async def test_a_head_with_other_ids_is_reported_and_chosen_last(cluster: SimClu
         kernel_of(cluster, head).accounts = accounts(web=uid)
     await mounted(cluster, "n2")
     await cluster.ask(requests.SetStandby(volume="v", heads=(NodeId("n3"), NodeId("n4"))))
-    (problem,) = await unready(cluster)
+    problems = await unready(cluster)
+    assert len(problems) == 1
+    problem = problems[0]
     assert "n3 is not ready for v: the user web has uid 101 on n2, but 102 on n3" in problem.message
     assert "on n3, run `usermod --uid 101 web`" in problem.hint
     cluster.world.power_cut("n2")
