@@ -44,6 +44,16 @@ def test_a_command_outlasts_the_change_of_managers_that_it_causes(host: Simulate
     assert host.do(lambda cluster: cluster.state().node("host3").roles) == (Role.STORAGE,)
 
 
+def test_any_unit_can_follow_a_volume(host: SimulatedHost) -> None:
+    host.do(lambda cluster: cluster.run_job(requests.CreateVolume(name="db", size_bytes=64 * MIB)))
+    host.do(lambda cluster: cluster.run_job(requests.AttachVolume(volume="db", head="host2")))
+    request = requests.ServeMount(volume="db", units=("mariadb.service",), mkfs=True)
+    host.do(lambda cluster: cluster.ask(request, requests.Done))
+    assert problems(host) == ""
+    shown = host.do(lambda cluster: cluster.ask(requests.ListVolumes(), views.VolumeList))
+    assert shown.volumes[0].service.state == "serving"
+
+
 def test_a_dead_manager_can_be_removed(host: SimulatedHost) -> None:
     sim(host, "poweroff host3")
     host.do(lambda _: fast_forward(45))

@@ -47,6 +47,9 @@ class Site(SimCluster):
         )  # fmt: skip
         self.world.tracing, self.world.shared.lost_answers = False, 0
 
+    def real_target(self, kernel, network, door) -> RealTarget:
+        return RealTarget(self.systems[door.host], self.images, kernel, network, door)
+
     async def _answer(self, request):
         name = next(name for name, each in self.world.hosts.items() if each.powered)
         if isinstance(request, requests.ShowLocal):

@@ -40,13 +40,17 @@ class FakeVolumeTarget:
 
     async def served(self) -> tuple[ServedVolume, ...]:
         async with self._door.step("volumes.served"):
-            return tuple(self._kernel.served.values())
+            served, steps = self._kernel.served.values(), self._kernel.steps
+            return tuple(replace(e, device="") if steps[e.volume].cut else e for e in served)
 
     async def status(self, volume: VolumeId) -> ServiceStatus:
         async with self._door.step("volumes.status"):
             served, steps = self._kernel.served.get(volume), self._kernel.steps.get(volume)
             if served is None or steps is None:
                 return ServiceStatus()
+            if steps.cut:
+                return ServiceStatus(disconnected=True)
+            is_damaged = volume in self._kernel.needs_fsck
             has_index = served.objects is None or self._gateways.has_index(served.objects)
             size_bytes = 0 if served.serving.store else served.size_bytes
             starting = bool(steps.job and steps.starting_until_s)
@@ -55,13 +59,12 @@ class FakeVolumeTarget:
             )
             unreachable = "its interface has no carrier" if is_cut_off else ""
             return ServiceStatus(
-                mounted=served.serving.mount is not None,
+                mounted=served.serving.mount is not None and (steps.running or not is_damaged),
                 ready=steps.running and steps.reachable and has_index,
                 problem=unreachable if steps.running else self._failure(served),
                 starting=starting,
-                stopped=not (steps.running or starting or volume in self._kernel.needs_fsck),
+                stopped=not (steps.running or starting or is_damaged),
                 interruptions=_interruptions(served, steps, starting=starting),
-                disconnected=steps.cut,
                 space=(steps.used_bytes, size_bytes - steps.used_bytes),
                 old_acls=steps.old_acls,
                 idle=self._idle(served) if steps.running else "",
@@ -168,10 +171,7 @@ class FakeVolumeTarget:
         assert old.device == new.device, f"{old} is not stopped"
         if old.mount_point != new.mount_point and self._mount_point(new.mount_point).fault:
             raise DeviceError(self._mount_point(new.mount_point).problem("this head"))
-        if (old.mount_point, old.serving.mount_options) != (
-            new.mount_point,
-            new.serving.mount_options,
-        ):
+        if _mount_settings(old) != _mount_settings(new):
             self._check_idle(old)
 
     def _check_conflicts(self, new: ServedVolume) -> None:
@@ -310,6 +310,13 @@ async def _check_part(block: Block, volume: ServedVolume) -> None:
 async def _unmount(block: Block) -> None:
     with suppress(IoError):
         await _access(block)
+
+
+def _mount_settings(volume: ServedVolume) -> tuple[object, ...]:
+    """Returns the settings whose change needs an unmount."""
+    serving = volume.serving
+    owner = serving.mount and serving.mount.owner
+    return volume.mount_point, serving.mount_options, owner, serving.share is None
 
 
 def _devices(volume: ServedVolume) -> tuple[str, ...]:

@@ -6,6 +6,7 @@ import math
 import random
 import time
 from collections.abc import Callable, Coroutine
+from contextlib import suppress
 from functools import partial
 from typing import Any, TypeVar
 
@@ -35,6 +36,8 @@ DISK_BYTES = 128 * GIB
 POLICY = Policy(rebuild_delay_s=30.0)
 TUNING = Tuning(leg_timeout_s=3.0, smart_interval_s=10.0, allowed_units=("my-db.service",))
 _START_TIMEOUT_S = 60.0
+_PERMIT_TIMEOUT_S = 10.0
+_UNITS_MAX = 64
 _POLL_S = 0.02
 
 
@@ -129,12 +132,37 @@ class LiveCluster(DaemonCluster):
 
     async def ask(self, request: Record, answer_type: type[R]) -> R:
         """Repeats the request across the restarts of a change of managers, like node.daemon."""
+        if isinstance(request, requests.ServeMount):
+            await self._permit(request.units)
         clock = self._clocks.get(self.local_host)
         keyed = with_key(request, clock) if clock else request
         attempt = partial(self.in_daemon, lambda member: member.forward(keyed))
         answer = await across_restarts(attempt, lambda: self._restarted_s)
         assert isinstance(answer, answer_type)
         return answer
+
+    async def _permit(self, units: tuple[str, ...]) -> None:
+        """Adds the units to each head's `serve.units`, since simulated hosts have no settings."""
+        if {*units} <= {*self.tuning.allowed_units}:
+            return
+        allowed = tuple(dict.fromkeys((*units, *self.tuning.allowed_units)))[:_UNITS_MAX]
+        self.tuning = replace(self.tuning, allowed_units=allowed)
+
+        async def reload(member: ClusterNode) -> None:
+            member.retune(self.policy, self.tuning)
+
+        running = [name for name in self.heads if name in self.world.daemons]
+        for name in running:
+            self.world.daemons[name].door.spawn(reload(self.members[name]))
+        with suppress(TimeoutError):  # the manager then refuses the request
+            async with asyncio.timeout(_PERMIT_TIMEOUT_S):
+                while not await self._have_reported(running, allowed):  # noqa: ASYNC110
+                    await asyncio.sleep(_POLL_S)
+
+    async def _have_reported(self, heads: list[str], allowed: tuple[str, ...]) -> bool:
+        nodes = (await self.ask(requests.ListNodes(), views.NodeList)).nodes
+        online = (each for each in nodes if each.id in heads and each.state == "online")
+        return all({*each.allowed_units} == {*allowed} for each in online)
 
     async def load_key(self, request: requests.LoadKey) -> views.LoadedKey:
         loads = [
