@@ -104,3 +104,49 @@ async def test_a_unit_that_starts_just_before_the_mount_is_restarted(site):
     await site.serve("--unit db.service")
     await site.run("volume move db n2")
     site.n2.wait_for(f"test -d /proc/{site.n2.shown('db.service', 'MainPID')}/cwd/lost+found")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("path", "settings"),
+    [
+        ("/var/lib/app", "User=db\nProtectSystem=full\nProtectHome=yes"),
+        ("/var/lib/app", "User=db\nProtectSystem=strict\nStateDirectory=app"),
+        ("/var/lib/private/app", "DynamicUser=yes\nStateDirectory=app"),
+        ("/home/app", "User=db\nProtectSystem=full"),
+    ],
+    ids=["mariadb", "state-directory", "dynamic-user", "home"],
+)
+@story(allowed_mount_points=("/var/lib/app", "/var/lib/private/app", "/home/app"))
+async def test_a_sandboxed_unit_keeps_its_data_at_its_own_path(site, path, settings):
+    for head, number in ((site.n1, 4001), (site.n2, 4002)):
+        head.add_accounts(db=number)
+        head.sh("mkdir -m 700 /var/lib/private")
+    site.install("db.service", recording(path, settings))
+    site.install("db.service.d/override.conf", f"[Unit]\nConditionPathIsMountPoint={path}")
+    owner = "" if "DynamicUser" in settings else "--owner db"
+    await site.serve(f"--mount-point {path} {owner} --unit db.service")
+    site.n2.sh("systemctl restart db.service")  # as a package's upgrade does
+    assert site.n2.shown("db.service") == "inactive"
+    await site.run("volume move db n2")
+    assert starts(site.n2, path) == 2
+
+
+@pytest.mark.long
+@story(allowed_mount_points=("/var/lib/app",))
+async def test_a_unit_gains_no_access_to_an_applications_own_path(site):
+    reads = "ProtectSystem=strict\nExecStartPre=test ! -w /var/lib/app\nExecStart=sleep infinity"
+    site.install("web.service", f"[Service]\n{reads}")
+    await site.serve("--mount-point /var/lib/app --unit web.service")
+    assert site.n1.shown("web.service") == "active"
+
+
+@pytest.mark.long
+@story(allowed_mount_points=("/var/lib/app",))
+async def test_the_mounts_of_a_heads_own_instance_do_not_prevent_a_move(site):
+    site.n1.sh("mount -t ramfs -o X-mount.mkdir none /var/lib/app/hidden")
+    mounts = "ExecStartPre=mount -t tmpfs -o X-mount.mkdir none /var/lib/app/shm"
+    site.install("db.service", recording("/var/lib/app", mounts))
+    await site.serve("--mount-point /var/lib/app --unit db.service")
+    await site.run("volume move db n2")
+    site.n1.sh("mountpoint /var/lib/app/hidden")
