@@ -18,7 +18,7 @@ from tests.sim.fixtures.majorities import (
     write,
     written,
 )
-from tests.sim.fixtures.managers import settle_on
+from tests.sim.fixtures.managers import leader, settle_on
 from tests.sim.fixtures.recovery import RECORDED_S, lose
 from tests.sim.fixtures.reversions import DETECTED_S
 from tests.sim.shapes import simulated
@@ -119,6 +119,35 @@ async def test_fenced_head_returns_after_the_recovery(site: Site) -> None:
     assert await read(site, "n2", "db") == {OLD}
 
 
+@pytest.mark.parametrize("founds", [False, True])
+@on_three_hosts
+async def test_head_of_a_volume_that_was_not_found_is_warned_of(site: Site, founds: bool) -> None:
+    """The records on n3 name the new head, and its disks know neither."""
+    await written(site, "n2", "db", without="n3", standby=("n1",))
+    if founds:
+        await run(site, "n1", "cluster set --manager n1")
+        await asyncio.sleep(60)
+    await fail_over_unnoticed(site)
+    power_cut(site, "n1")
+    if founds:
+        await run(site, "n3", "cluster init --from-disks")
+        shown = await run(site, "n3", "cluster recover --allow-missing")
+        assert "any host that has not joined was only cut off, reboot it" in shown
+        return
+    await preview(site, "n3")
+    shown = await run(site, "n3", "cluster recover --again --allow-missing")
+    assert "if n1 or n2 was only cut off, reboot it before it reconnects" in shown
+    assert "failed over meanwhile, such as db" in shown
+    await asyncio.sleep(10)
+    assert "may resume volume db with stale data: reboot n2" in await output(site, "status")
+    power_cut(site, "n2")
+    site.boot("n2")
+    site.world.heal()
+    await rejoined(site, "n2")
+    await asyncio.sleep(60)
+    assert heads_of(site, "db") == []
+
+
 async def attach_on_n4_without_a_leg(site: Site) -> None:
     """The legs are on n1 and n3."""
     await settle_on(site, "n1", "n2", "n3")
@@ -162,7 +191,7 @@ async def test_missing_head_without_a_leg_is_warned_of(site: Site, founds: bool)
     shown = await recover_without_the_fenced_head(site, founds=founds)
     assert ABSENT_WARNING in shown
     assert PRECAUTION in shown
-    (line,) = (each for each in (await output(site, "status")).splitlines() if "reboot" in each)
+    (line,) = (each for each in (await output(site, "status")).splitlines() if PRECAUTION in each)
     assert line.startswith("  node n4 ")
     assert f"volume db with stale data: {PRECAUTION}" in line
 
@@ -202,7 +231,7 @@ async def test_after_the_advised_reboot_the_volume_needs_force(site: Site) -> No
 async def test_forced_attach_elsewhere_ends_the_warnings_about_the_head(site: Site) -> None:
     await recover_without_the_fenced_head(site)
     await run(site, "n3", "volume attach db n3 --force")
-    assert PRECAUTION not in await output(site, "status")
+    assert "resume volume db" not in await output(site, "status")
     site.world.heal()
     await rejoined(site, "n4")
     assert "stays attached" not in await output(site, "events")
@@ -213,7 +242,17 @@ async def test_no_warning_if_the_missing_leg_returns_with_its_head(site: Site) -
     await written(site, "n2", "db", without="n1")
     power_cut(site, "n1", "n2")
     view = await recover_on(site, "n3")
-    assert "reboot" not in " ".join((*view.warnings, await output(site, "status")))
+    assert not any("db" in each.split() for each in view.warnings)
+    assert "resume volume db" not in await output(site, "status")
+
+
+@on_three_hosts
+async def test_no_warning_of_the_only_missing_host(site: Site) -> None:
+    await written(site, "n2", "db", without="n3")
+    host = leader(site)
+    power_cut(site, "n3" if host == "n2" else "n2")
+    await site.ask(requests.BeginRecovery())
+    assert "reboot" not in " ".join((await preview(site, host)).warnings)
 
 
 @on_two_hosts

@@ -78,6 +78,13 @@ MUTANTS = (
         f"{_STALE}::test_missing_head_without_a_leg_is_warned_of",
     ),
     mutant(
+        "stale-unfound-volume-is-silent",
+        "a recovery warns only of volumes of which it has found a leg",
+        "vastskyd/manager/recovery_mode.py",
+        ("if heads := self._absent_heads(rebuilt):", "if heads := []:"),
+        f"{_STALE}::test_head_of_a_volume_that_was_not_found_is_warned_of",
+    ),
+    mutant(
         "founding-invites-old-manager",
         "after a founding, status advises to start the old manager",
         "vastskyd/manager/rebuild/hosts.py",

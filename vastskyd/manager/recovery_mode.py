@@ -16,12 +16,16 @@ from vastskyd.manager.features.table import EXTENSIONS
 from vastskyd.manager.inventories import read_inventory
 from vastskyd.manager.rebuild.hosts import RebuildInput
 from vastskyd.manager.rebuild.inventory_index import InventoryIndex
-from vastskyd.manager.rebuild.stale_volumes import missing_head_note, stale_note
+from vastskyd.manager.rebuild.stale_volumes import (
+    missing_head_note,
+    stale_note,
+    unfound_volumes_note,
+)
 from vastskyd.manager.rebuild.volumes import Rebuilt, rebuild
 from vastskyd.manager.state.access import access_of
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.former_managers import outsiders
-from vastskyd.manager.state.lost_legs import was_not_found
+from vastskyd.manager.state.lost_legs import doubtful_heads, lost_mirrors, was_not_found
 from vastskyd.model.api import requests
 from vastskyd.model.api import views as answers
 from vastskyd.model.api.problems import ProblemKind
@@ -325,6 +329,8 @@ class RecoveryMode:
                 " otherwise two clusters may serve the same volumes (a split brain)"
             )
         yield from self._stale_volumes(rebuilt)
+        if heads := self._absent_heads(rebuilt):
+            yield unfound_volumes_note(heads, lost_mirrors(rebuilt.records))
         is_backup = not self._are_recent and bool(self._before.generation)
         if (events := self._before.events) and (is_backup or self._left_behind()):
             time_s = max(events.values(), key=lambda each: each.number).time_s
@@ -334,6 +340,9 @@ class RecoveryMode:
                 f"the last event in {source} is from {shown_time(time_s)} ({age} ago): any later"
                 " backup targets, schedules and policies are lost, even if other managers return"
             )
+
+    def _absent_heads(self, rebuilt: Rebuilt) -> list[str]:
+        return [*doubtful_heads(rebuilt.records)]
 
     def _stale_volumes(self, rebuilt: Rebuilt) -> Iterator[str]:
         if len(rebuilt.records.nodes) == 1:  # there is no other head

@@ -6,11 +6,12 @@ only warned of: nothing distinguishes its head from one that was never replaced,
 would be killed by the fencing that precedes a forced attach.
 """
 
-from collections.abc import Container, Iterator
+from collections.abc import Container, Iterator, Sequence
 
 from vastskyd.manager.rebuild.attached_segments import CURRENT, newest_record
 from vastskyd.manager.rebuild.inventory_index import InventoryIndex
 from vastskyd.manager.state.lost_legs import reboot_precaution
+from vastskyd.manager.state.space.shortage import list_names
 from vastskyd.model.clone_sources import source_volume
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import AttachmentState, Volume
@@ -46,6 +47,15 @@ def missing_head_note(found: InventoryIndex, volume: Volume, heads: Container[No
         f"volume {volume.name} is attached on the missing head {on.head}, and lacks its"
         f" {_named(found, legs)}: if it has failed over meanwhile, it resumes with stale data when"
         f" {on.head} returns; {reboot_precaution(on.head)}"
+    )
+
+
+def unfound_volumes_note(heads: Sequence[str], lost: list[str]) -> str:
+    """Returns the warning for the volumes of which no leg was found, which may also be unknown."""
+    examples = f", such as {list_names(lost)}" if lost else ""
+    return (
+        f"if {' or '.join(heads)} was only cut off, reboot it before it reconnects: otherwise it"
+        f" may resume stale data of a volume that has failed over meanwhile{examples}"
     )
 
 

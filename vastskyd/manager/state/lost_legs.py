@@ -18,7 +18,14 @@ from vastskyd.manager.state.leg_status import (
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState
 from vastskyd.model.cluster.parity import is_journal
-from vastskyd.model.cluster.records import Attachment, AttachmentState, LegState, Segment, Volume
+from vastskyd.model.cluster.records import (
+    Attachment,
+    AttachmentState,
+    LegState,
+    Role,
+    Segment,
+    Volume,
+)
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.state.quorum import (
@@ -237,10 +244,32 @@ def reboot_precaution(head: NodeId) -> str:
     )
 
 
+def doubtful_heads(records: ClusterState) -> list[NodeId]:
+    """Returns the unseen hosts that may run a volume which has continued on another host's unseen
+    disks. Old records cannot narrow that down: after a failover, they name the new head."""
+    unseen = [node for node in records.nodes.values() if node.unseen]
+    missing = {disk.node for disk in records.disks.values() if disk.state is DiskState.UNSEEN}
+    missing |= {node.id for node in unseen}
+    heads = (node.id for node in unseen if Role.HEAD in node.roles or not node.is_expected)
+    return sorted(head for head in heads if missing - {head})
+
+
+def lost_mirrors(records: ClusterState) -> list[str]:
+    """Returns the lost volumes of which one head can resume a leg that another has left behind."""
+    return sorted(
+        volume.name
+        for volume in records.volumes.values()
+        if volume.copies > 1 and not any(each.parity for each in volume.segments)
+        if was_not_found(records, volume)
+    )
+
+
 def stale_head_caution(context: PlanningContext, head: NodeId) -> str:
-    """Warns if the unseen head would resume volumes that may have continued on legs of other
+    """Warns if the unseen head could resume volumes that may have continued on legs of other
     hosts, which a database rebuild has missed too; else empty."""
-    records, names = context.records, []
+    records = context.records
+    is_doubtful = head in doubtful_heads(records)
+    names = set(lost_mirrors(records) if is_doubtful else ())
     for volume in records.volumes.values():
         on = volume.user_attachment()
         if on is None or on.head != head or on.state is not AttachmentState.ATTACHED:
@@ -248,10 +277,10 @@ def stale_head_caution(context: PlanningContext, head: NodeId) -> str:
         doubtful = (each for each in volume.segments if each.in_doubt and not each.parity)
         disks = (records.disk_of(leg) for each in doubtful for leg in recovery_set(each))
         if any(disk and disk.state is DiskState.UNSEEN and disk.node != head for disk in disks):
-            names.append(volume.name)
-    if not names:
+            names.add(volume.name)
+    if not (names or is_doubtful):
         return ""
-    volumes = f"volume{'s' * (len(names) > 1)} {join_names(sorted(names))}"
+    volumes = f"volume{'s' * (len(names) > 1)} {join_names(sorted(names))}" if names else "a volume"
     return f", and may resume {volumes} with stale data: {reboot_precaution(head)}"
 
 
