@@ -16,6 +16,8 @@ _RESTARTS = "tests/sim/test_restarts.py"
 _REBOOTS = "tests/sim/test_plain_reboots.py::test_"
 _JOINT = "tests/sim/test_joint_shutdowns.py::test_"
 _UPS = "tests/sim/test_ups.py::test_"
+_RACES = "tests/sim/test_ups_races.py::test_"
+_JOINT_RULE = "vastskyd/manager/rules/hosts/joint_shutdown.py"
 
 MUTANTS = (
     mutant(
@@ -31,6 +33,41 @@ MUTANTS = (
         "vastskyd/node/shutdown/joint_stop.py",
         ("not await self._is_powering_off()", "True"),
         f"{_UPS}mounted_and_served_volumes_start_without_a_host[123-5-n3-False]",
+    ),
+    mutant(
+        "ups-drops-the-first-legs",
+        "heads drop the legs of a host that still waits for the other signals",
+        "vastskyd/node/shutdown/joint_stop.py",
+        ("self._keep(KeptLegs.ALL)", "self._keep(KeptLegs.PARITY)"),
+        f"{_RACES}a_volume_that_is_detached_between_two_signals_keeps_its_legs[1]",
+    ),
+    mutant(
+        "ups-counts-only-notices",
+        "a host whose attach units delay its notice is taken for one that keeps running",
+        _JOINT_RULE,
+        (" or _reported_stage(context, node) is not Stage.RUNNING", ""),
+        f"{_RACES}a_host_that_holds_its_notice_back_counts_as_signalled[n3-20]",
+    ),
+    mutant(
+        "ups-stops-a-moving-volume",
+        "a volume that lacks a leg is stopped between two heads",
+        _JOINT_RULE,
+        ("and _awaits_moves(context, live)", "and False"),
+        f"{_RACES}a_volume_that_moves_at_the_last_signal_keeps_its_legs[0.2-True]",
+    ),
+    mutant(
+        "ups-detaches-before-the-first-report",
+        "a new leader counts an orderly detach as unclean",
+        "vastskyd/manager/commands/volumes.py",
+        ("if status.online and status.report is None:", "if False:"),
+        f"{_RACES}random_signals_and_delays[1]",
+    ),
+    mutant(
+        "rebuild-without-a-head",
+        "legs that no head can copy use up the copy budget",
+        "vastskyd/manager/rules/legs/redundancy.py",
+        (" or context.is_gone(on.head)", ""),
+        f"{_RACES}volumes_without_a_head_leave_the_copy_budget_to_others",
     ),
     mutant(
         "ups-ignores-a-cancellation",

@@ -106,6 +106,7 @@ class NodeAgent:
         self._managers = managers
         self._can_manage = can_manage
         self._fields: dict[str, object] = {}
+        self._delivered: dict[str, object] = {}
         self._kernel = kernel
         self._peers = peers
         self._clock = clock
@@ -143,6 +144,10 @@ class NodeAgent:
         if not fields.items() <= self._fields.items():
             self._fields |= fields
             self._report_due.set()
+
+    def has_reported(self, field: str) -> bool:
+        """Returns whether a manager has received a report with the field."""
+        return field in self._delivered
 
     def wake(self, name: str) -> None:
         """Makes the service check its devices now."""
@@ -388,4 +393,5 @@ class NodeAgent:
             log.debug("report: %s", error.message)
             return False
         self.reported_problems, self.reported_to = problems, leader
+        self._delivered = parts
         return True

@@ -296,6 +296,10 @@ def _ongoing_attach(
 
 def detach_volume(context: PlanningContext, request: DetachVolume) -> Job:
     volume = context.records.volume(request.volume)
+    if context.may_wait and (on := volume.attachment):
+        status = context.node_status[on.head]
+        if status.online and status.report is None:
+            raise NotYetError  # a new leader would count the detach as unclean
     if live_uses(volume):
         node = context.records.node(request.head).id if request.head else None
         return remove_users(context, volume, node)

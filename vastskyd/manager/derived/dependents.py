@@ -189,7 +189,7 @@ def _of_maintenance(record: Record | None) -> object:
     plan = record.maintenance if isinstance(record, Node) else None
     if plan is None:
         return None
-    return gives_up_legs(plan), plan.keeps_parity, plan.stopped or plan.joint.stops_volumes
+    return gives_up_legs(plan), plan.kept_legs, plan.stopped or plan.joint.stops_volumes
 
 
 def _of_shutdown(record: Record | None) -> tuple[JointStage, bool]:

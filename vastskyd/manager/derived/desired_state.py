@@ -27,7 +27,7 @@ from vastskyd.model.clone_sources import source_disk, source_volume
 from vastskyd.model.cluster.backups import RESTORE_PREFIX, SNAPSHOT_PREFIX
 from vastskyd.model.cluster.disks import Disk, DiskState, Extent, ExtentState
 from vastskyd.model.cluster.layouts import LAYOUTS
-from vastskyd.model.cluster.maintenance import gives_up_legs
+from vastskyd.model.cluster.maintenance import gives_up_legs, keeps_parity
 from vastskyd.model.cluster.network import data_port
 from vastskyd.model.cluster.pools import CloneSource, Snapshot
 from vastskyd.model.cluster.records import (
@@ -450,7 +450,7 @@ def _leg_spec(
 def _should_leave(node: Node, segment: Segment, leg: Leg) -> bool:
     """A parity leg would need a full rebuild, which a shutdown of all hosts cannot wait for."""
     plan = node.maintenance
-    is_kept = plan and plan.keeps_parity and segment.parity and leg.state is _IN_SYNC
+    is_kept = keeps_parity(plan) and segment.parity and leg.state is _IN_SYNC
     return gives_up_legs(plan) and not is_kept
 
 

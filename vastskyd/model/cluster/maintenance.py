@@ -31,6 +31,14 @@ class JointStage(StrEnum):
         return self in (JointStage.STOPPING, JointStage.STOPPED)
 
 
+class KeptLegs(StrEnum):
+    """The legs of a departing host that heads do not drop yet, because all hosts may follow."""
+
+    NONE = "none"
+    PARITY = "parity"  # it reboots; these would need a full rebuild, and the others only a resync
+    ALL = "all"  # it powers off, and waits for the signals of the other hosts
+
+
 class Maintenance(SparseRecord):
     """While a node has this record, its copies are not rebuilt elsewhere."""
 
@@ -42,7 +50,7 @@ class Maintenance(SparseRecord):
         **dict.fromkeys(("departs_until_s", "stopped", "replacing", "successor", "manager"), 4),
         "for_s": 7,
         "joint": 8,
-        "keeps_parity": 8,
+        "kept_legs": 8,
     }
 
     until_s: PointInTime
@@ -80,8 +88,7 @@ class Maintenance(SparseRecord):
     for_s: Duration = MAINTENANCE_MAX_S
     """Its whole duration, which limits it if `until_s` was taken from a wrong clock."""
     joint: JointStage = JointStage.NONE
-    keeps_parity: bool = False
-    """Heads do not drop the departing host's parity legs yet, because all hosts may follow."""
+    kept_legs: KeptLegs = KeptLegs.NONE
 
 
 def is_departing(plan: Maintenance | None) -> bool:
@@ -99,4 +106,10 @@ def joint_stage(plan: Maintenance | None) -> JointStage:
 
 def gives_up_legs(plan: Maintenance | None) -> bool:
     """Returns whether heads should do without the host, because it leaves before they stop."""
-    return is_departing(plan) and not joint_stage(plan).keeps_hosts
+    if plan is None or plan.kept_legs is KeptLegs.ALL:
+        return False
+    return is_departing(plan) and not plan.joint.keeps_hosts
+
+
+def keeps_parity(plan: Maintenance | None) -> bool:
+    return plan is not None and plan.kept_legs is KeptLegs.PARITY

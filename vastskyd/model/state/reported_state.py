@@ -15,6 +15,7 @@ from vastskyd.model.cluster.lost_ranges import (
     SalvageStatus,
     SegmentHolders,
 )
+from vastskyd.model.cluster.maintenance import KeptLegs
 from vastskyd.model.cluster.pools import POOL_BLOCK_BYTES, PoolCondition
 from vastskyd.model.cluster.records import Transport
 from vastskyd.model.cluster.smart import SmartReading
@@ -550,7 +551,7 @@ class NodeReportedState(SparseRecord):
         "route_faults": 5,
         "readiness": 7,
         "shutdown": 8,
-        "keeps_parity": 8,
+        "kept_legs": 8,
     }
 
     boot_id: str
@@ -590,5 +591,5 @@ class NodeReportedState(SparseRecord):
     """Set by every head from 0.9.0 on."""
     shutdown: Stage = Stage.RUNNING
     """Unless it is RUNNING, the node is shutting down, and will stay up if all others do so too."""
-    keeps_parity: bool = False
-    """Its shutdown has only just begun, and does not wait yet for its legs to be dropped."""
+    kept_legs: KeptLegs = KeptLegs.NONE
+    """Set while its shutdown has only just begun."""

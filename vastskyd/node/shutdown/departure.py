@@ -142,6 +142,7 @@ class Departure:
         except Exception as raised:  # noqa: BLE001 - logged by as_vastsky_error
             log.warning("%s", as_vastsky_error("hand over the leadership", raised).message)
         await self._await_attach_units()
+        await self._joint.await_report()
         logged = None
         while self.begun.is_set():
             self._due.clear()
@@ -176,7 +177,8 @@ class Departure:
         log.info("handed the leadership over to %s", self._agent.reported_to)
 
     async def _await_attach_units(self) -> None:
-        """A notice would move their volumes to standby heads, and the units would fail at boot."""
+        """A notice would move their volumes to standby heads, and the units would fail at boot.
+        For a shutdown of all hosts, the manager counts this host's report instead."""
         for volume in self.unit_volumes:
             while not (self._due.is_set() or await self._is_cancelled()):
                 with suppress(VastskyError, TimeoutError):  # the next poll asks again

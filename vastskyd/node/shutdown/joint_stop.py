@@ -6,7 +6,7 @@ import logging
 import math
 from contextlib import suppress
 
-from vastskyd.model.cluster.maintenance import JointStage
+from vastskyd.model.cluster.maintenance import JointStage, KeptLegs
 from vastskyd.model.errors import VastskyError
 from vastskyd.model.state.reliance import CLOSING_HEAD_S, JOINT_STOP_S, SIGNALS_S, Stage
 from vastskyd.node.agent import NodeAgent
@@ -18,6 +18,7 @@ from vastskyd.ports.shutdown import HostShutdown
 log = logging.getLogger(__name__)
 
 _POLL_S = 0.5
+_REPORT_S, _REPORT_POLL_S = 2.0, 0.01
 
 
 class JointStop:
@@ -36,6 +37,7 @@ class JointStop:
         self._clock = clock
         self._signals: asyncio.Task[None] | None = None
         self._last_signal_s = -math.inf
+        self._kept = KeptLegs.NONE
 
     @property
     def has_all_hosts(self) -> bool:
@@ -46,13 +48,21 @@ class JointStop:
         """Returns the wait for the other hosts' signals, which runs while the programs stop."""
         if self._signals is None:
             self._report(Stage.CLOSING)
-            self._agent.report_fields(keeps_parity=True)
+            self._keep(KeptLegs.ALL)
             self._signals = asyncio.create_task(self._expect_signals(), name="shutdown signals")
         return self._signals
 
+    async def await_report(self) -> None:
+        """A notice that overtook the report would have this host's legs dropped."""
+        until_s = self._clock.monotonic_s() + _REPORT_S
+        while self._kept is KeptLegs.ALL and self._clock.monotonic_s() < until_s:
+            if self._agent.has_reported("kept_legs"):
+                return
+            await self._clock.sleep(_REPORT_POLL_S)
+
     async def await_signals(self) -> None:
         await self.begin()
-        self._give_up_parity()
+        self._keep(KeptLegs.NONE)
 
     async def await_late_notices(self) -> None:
         """A change of leader delays notices, so another host's own answer counts as well."""
@@ -73,17 +83,19 @@ class JointStop:
             log.warning("not all volumes are stopped; they may need all their hosts to start")
 
     async def _expect_signals(self) -> None:
-        """Only a power-off can be the first of several that a UPS has started."""
+        """Only a power-off can be the first of several that a UPS has started. It keeps its
+        legs meanwhile: a volume that is detached without one cannot be resynced in time."""
         until_s = self._clock.monotonic_s() + SIGNALS_S
         if not await self._is_powering_off():
-            asyncio.get_running_loop().call_later(SIGNALS_S, self._give_up_parity)
+            self._keep(KeptLegs.PARITY)
+            asyncio.get_running_loop().call_later(SIGNALS_S, self._keep, KeptLegs.NONE)
             return
         log.info("this host is powering off; other hosts may follow")
         self._last_signal_s = until_s + SIGNALS_S
         await self._await_all_hosts(until_s)
         if self._agent.joint_stage() is JointStage.EXPECTED:
             await self._await_all_hosts(self._last_signal_s)
-        self._give_up_parity()
+        self._keep(KeptLegs.NONE)
 
     async def _is_powering_off(self) -> bool:
         with suppress(VastskyError):  # a systemd that does not answer has used up the time
@@ -102,9 +114,10 @@ class JointStop:
         is_alone = self._client.lacks_majority() or not self._dependents.has_other_hosts()
         return not (is_alone or self._agent.is_maintained())
 
-    def _give_up_parity(self) -> None:
-        """Lets heads drop this host's parity legs too, unless all hosts are shutting down."""
-        self._agent.report_fields(keeps_parity=False)
+    def _keep(self, legs: KeptLegs) -> None:
+        """Lets heads drop this host's other legs, unless all hosts are shutting down."""
+        self._kept = legs
+        self._agent.report_fields(kept_legs=legs)
 
     async def _await_volumes(self, closed_s: float) -> bool:
         """The manager's time counts from when the last head has closed its volumes."""

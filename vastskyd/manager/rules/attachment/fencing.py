@@ -4,7 +4,7 @@ from vastskyd.manager.state.context import PlanningContext, segment_name
 from vastskyd.manager.state.leg_status import required_segments
 from vastskyd.manager.state.lost_legs import waiting_advice
 from vastskyd.model.cluster.disks import SERVING
-from vastskyd.model.cluster.maintenance import gives_up_legs
+from vastskyd.model.cluster.maintenance import gives_up_legs, keeps_parity
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import Attachment, Node, Segment, Volume
 from vastskyd.model.ids import ExtentId
@@ -58,7 +58,7 @@ def dispensable_legs(
 
 def _gives_up(node: Node, segment: Segment) -> bool:
     plan = node.maintenance
-    return gives_up_legs(plan) and not (plan and plan.keeps_parity and segment.parity)
+    return gives_up_legs(plan) and not (keeps_parity(plan) and segment.parity)
 
 
 def missing_quorum(context: PlanningContext, volume: Volume, attachment: Attachment) -> str:

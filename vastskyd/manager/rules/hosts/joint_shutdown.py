@@ -1,7 +1,8 @@
 """Treats the shutdown of all hosts, as on a UPS, like `cluster stop`.
 
-The hosts stay up until their programs have ended, the legs that were dropped for the first notices
-are in sync again, and the volumes are detached. Any recovery quorum can then start them.
+The hosts stay up until their programs have ended and the volumes are detached. Any recovery quorum
+can then start them. Legs are resynced first if they were dropped, because their host reboots or had
+stopped waiting for the other signals.
 """
 
 import msgspec
@@ -12,7 +13,7 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import first_report_left_s
 from vastskyd.manager.state.leg_status import reachable
 from vastskyd.model.cluster.maintenance import JointStage, is_departing, joint_stage
-from vastskyd.model.cluster.records import LegState, Node, Volume
+from vastskyd.model.cluster.records import AttachmentState, LegState, Node, Volume
 from vastskyd.model.state.reliance import RESYNC_S, Stage
 
 _RESYNC = "shutdown-resync"
@@ -21,10 +22,11 @@ _RETURNING = (LegState.BEHIND, LegState.JOINING)
 
 def follow_joint_shutdown(context: PlanningContext) -> None:
     """Stops the volumes once all hosts have closed them."""
-    if update_joint_stages(context) is JointStage.STOPPING:
+    stage = update_joint_stages(context)
+    if stage is JointStage.STOPPING:
         running = _running_volumes(context)
         stop_volumes(context, [each for each in running if not _awaits_resync(context, each)])
-    else:
+    elif stage is not JointStage.CLOSING:
         for volume in [volume for volume, name in context.condition_timers if name == _RESYNC]:
             context.clear_timers(volume, _RESYNC)
 
@@ -35,23 +37,36 @@ def update_joint_stages(context: PlanningContext) -> JointStage:
     stage = _common_stage(context, nodes)
     for node in nodes:
         status = context.node_status[node.id]
-        if node.maintenance and status.online and status.fresh and status.report:
-            own, keeps_parity = _own_stage(context, node, stage), status.report.keeps_parity
-            plan = msgspec.structs.replace(node.maintenance, joint=own, keeps_parity=keeps_parity)
+        if node.maintenance and status.online and status.report:
+            own = _own_stage(context, node, stage) if status.fresh else node.maintenance.joint
+            kept = status.report.kept_legs
+            plan = msgspec.structs.replace(node.maintenance, joint=own, kept_legs=kept)
             if plan != node.maintenance:
                 context.records.update(node, maintenance=plan)
     return stage
 
 
 def _common_stage(context: PlanningContext, nodes: list[Node]) -> JointStage:
-    if sum(is_departing(node.maintenance) for node in nodes) < 2:
+    stages = {joint_stage(node.maintenance) for node in nodes if is_departing(node.maintenance)}
+    if not stages:
         return JointStage.NONE
     live = [node for node in nodes if _is_live(context, node)]
-    if not all(is_departing(node.maintenance) for node in live):
+    if JointStage.CLOSING in stages and not all(context.node_status[n.id].report for n in live):
+        return JointStage.CLOSING  # a new leader has yet to hear what the last one knew
+    if sum(_has_signal(context, node) for node in nodes) < 2:
+        return JointStage.NONE
+    if not all(_has_signal(context, node) for node in live):
         return JointStage.EXPECTED
     if any(_reported_stage(context, node) is Stage.CLOSING for node in live):
         return JointStage.CLOSING
+    if not any(each.stops_volumes for each in stages) and _awaits_moves(context, live):
+        return JointStage.CLOSING
     return JointStage.STOPPING if _has_work(context) else JointStage.STOPPED
+
+
+def _has_signal(context: PlanningContext, node: Node) -> bool:
+    """A host reports its shutdown at once, but may hold its notice back until its programs stop."""
+    return is_departing(node.maintenance) or _reported_stage(context, node) is not Stage.RUNNING
 
 
 def _own_stage(context: PlanningContext, node: Node, common: JointStage) -> JointStage:
@@ -89,6 +104,18 @@ def _running_volumes(context: PlanningContext) -> list[Volume]:
 
 def _has_work(context: PlanningContext) -> bool:
     return bool(_running_volumes(context))
+
+
+def _awaits_moves(context: PlanningContext, live: list[Node]) -> bool:
+    """Returns whether a volume that needs a resync is between two heads. No head would take it
+    after the stop has begun. All volumes are examined, so that their time limits run together."""
+    volumes = [volume for node in live for volume in attached_to(context, node)]
+    return any(map(_is_moving, [each for each in volumes if _awaits_resync(context, each)]))
+
+
+def _is_moving(volume: Volume) -> bool:
+    on = volume.attachment
+    return on is not None and (on.then is not None or on.state is AttachmentState.FENCING)
 
 
 def _awaits_resync(context: PlanningContext, volume: Volume) -> bool:

@@ -76,7 +76,7 @@ def follow_maintenance(context: PlanningContext) -> None:
             _put(context, node, msgspec.structs.replace(plan, left=True))
         elif plan.stopped:
             continue
-        elif online and (plan.shutting_down or not awaited_hosts(context)):
+        elif online and ((plan.shutting_down and report) or not awaited_hosts(context)):
             _move_volumes(context, node, plan)
             if plan.empty:
                 move_single_copies(context, legs_of(context, node))

@@ -457,10 +457,9 @@ def admitted_rebuilds(context: PlanningContext) -> dict[ExtentId, set[DiskId]]:
     waiting = {
         leg.extent: (volume, segment, leg, disks_of(context, {leg.extent, *segment.in_sync()}))
         for volume, segment, leg in context.legs()
-        if volume.attachment is not None
-        and _can_be_rebuilt(context, leg)
+        if _can_be_rebuilt(context, leg)
+        and _has_copying_head(context, volume, segment)
         and not segment.unreadable
-        and not (segment.parity and _stops_with_all_hosts(context, volume.attachment.head))
         and not mirror_obstacle(context, volume, segment)
     }
     if not waiting:
@@ -477,10 +476,14 @@ def admitted_rebuilds(context: PlanningContext) -> dict[ExtentId, set[DiskId]]:
     return {extent: disks for extent, disks in queue if budget.take(disks)}
 
 
-def _stops_with_all_hosts(context: PlanningContext, head: NodeId) -> bool:
-    """Such a head cannot rebuild parity, which would only take the copy budget from the resyncs."""
-    node = context.records.nodes.get(head)
-    return node is not None and joint_stage(node.maintenance).keeps_hosts
+def _has_copying_head(context: PlanningContext, volume: Volume, segment: Segment) -> bool:
+    """Without one, the leg would only take the copy budget from other volumes. A head that stops
+    with all other hosts cannot rebuild parity."""
+    on = volume.attachment
+    if on is None or on.state not in HEAD_HAS_VOLUME or context.is_gone(on.head):
+        return False
+    node = context.records.nodes.get(on.head)
+    return not (segment.parity and node and joint_stage(node.maintenance).keeps_hosts)
 
 
 def _can_be_rebuilt(context: PlanningContext, leg: Leg) -> bool:
