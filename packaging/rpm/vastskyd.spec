@@ -376,6 +376,8 @@ done
 * Mon Jan 04 2027 vastskyd maintainers - 0.10.0-1
 - Raise the peer protocol to level 8
 - Fix a loss of flushed writes on a fenced head, in all releases up to 0.9.0
+- Serve packaged services at their own paths, and report their restarts
+- Keep a served unit's mounts visible; see the upgrade guide's check
 - Restore backups from read-only and full targets
 - Start all volumes with any two of three hosts after a shutdown on a UPS
 - Warn of stale volumes and old managers in a recovery
