@@ -15,7 +15,7 @@ COPIES = 2
 
 def test_port_calls_of_an_attach_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     """Each question to an export server is a connection, which takes both sides a while. A scan of
-    the disks takes long, too, and an attach changes none."""
+    the disks takes long, too, and the events of the volume's devices must cause none."""
     asked: Counter[str] = Counter()
     step = Door.step
 
@@ -34,3 +34,15 @@ def test_port_calls_of_an_attach_are_bounded(monkeypatch: pytest.MonkeyPatch) ->
     assert asked["exports.ensure_server"] == COPIES
     assert asked["exports.exports"] <= 10 * COPIES
     assert asked["disks.list"] == 0
+
+
+def test_a_detach_causes_no_disk_scan() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.create(size_bytes=12 * MIB, copies=COPIES)
+        await cluster.attach()
+        kernels = [host.kernel for host in cluster.world.hosts.values()]
+        before = [each.disk_changes for each in kernels]
+        await cluster.detach()
+        assert [each.disk_changes for each in kernels] == before
+
+    simulate(body, lambda: SimCluster(71))

@@ -5,8 +5,6 @@ import sys
 
 import pytest
 
-from vastskyd.udev.uevents import concerns_disks
-
 # The udev header is monitor_netlink_header in systemd's device-monitor.c. The kernel broadcasts a
 # message that it receives to the sender's namespace (uevent_net_rcv_skb, lib/kobject_uevent.c).
 _PROGRAM = """
@@ -120,24 +118,3 @@ assert os.listdir("/proc/self/fd") == before
 
 def test_monitoring_needs_no_capabilities() -> None:
     in_namespace("assert listen().take() is False\n", privileged=False)
-
-
-@pytest.mark.parametrize(
-    ("source", "name", "properties", "concerns"),
-    [
-        ("kernel", "sdb", {}, True),
-        ("udev", "nvme0n1", {}, True),
-        ("udev", "sdb", {"VASTSKY_MEMBER": "1"}, True),
-        ("kernel", "dm-3", {}, False),  # udev's event follows
-        ("udev", "dm-3", {"DM_UUID": "LVM-0123"}, True),  # it may be on a disk
-        ("udev", "dm-3", {"DM_UUID": "VASTSKY-VOLUME-0123-1"}, False),
-        ("udev", "md127", {"MD_LEVEL": "raid1"}, True),
-        ("udev", "md1024", {"VASTSKY_INTERNAL": "1"}, False),
-        ("udev", "nbd3", {}, False),
-        ("kernel", "nbd3", {}, False),
-    ],
-)
-def test_which_events_concern_disks(
-    source: str, name: str, properties: dict[str, str], concerns: bool
-) -> None:
-    assert concerns_disks(source, name, properties) is concerns

@@ -134,6 +134,28 @@ MUTANTS = (
         ("not known.aborted or now_s - known.refused_s >= _VERDICT_S", "False"),
         "tests/sim/test_cluster.py::test_bad_block_fails_only_its_extent",
     ),
+    # --- events that cause a scan ----------------------------------------------------------
+    mutant(
+        "scans-own-start",
+        "each new device of a volume causes a scan of the disks",
+        "vastskyd/udev/disk_events.py",
+        (" or _precedes_start(properties))", ")"),
+        "tests/sim/test_control_cost.py::test_port_calls_of_an_attach_are_bounded",
+    ),
+    mutant(
+        "scans-own-removal",
+        "each removed device of a volume causes a scan of the disks",
+        "vastskyd/udev/disk_events.py",
+        ("return not was_removed", "return True"),
+        "tests/sim/test_control_cost.py::test_a_detach_causes_no_disk_scan",
+    ),
+    mutant(
+        "scans-foreign-removal",
+        "another program's device releases a disk unnoticed",
+        "vastskyd/udev/disk_events.py",
+        ("return not was_removed", "return False"),
+        "tests/udev/test_disk_events.py",
+    ),
     # --- volumes that a pass skips ---------------------------------------------------------
     mutant(
         "rest-timers",

@@ -4,12 +4,12 @@ import errno
 import logging
 import os
 import socket
-from collections.abc import Mapping
 from contextlib import suppress
 
 import pyudev
 
 from vastskyd.ports.host import ALL_DEVICES
+from vastskyd.udev.disk_events import DiskEvents
 
 log = logging.getLogger(__name__)
 
@@ -28,6 +28,7 @@ class Uevents:
     def __init__(self, buffer_bytes: int = _BUFFER_BYTES) -> None:
         self.devices: set[str] = set()
         """Collects the paths of the devices with events, or ALL_DEVICES."""
+        self._disk_events = DiskEvents()
         context = pyudev.Context()
         self._monitors = {
             source: _start_monitor(context, source, buffer_bytes) for source in ("kernel", "udev")
@@ -52,8 +53,9 @@ class Uevents:
                 device = monitor.poll(timeout=0)
                 if device is None:
                     return count > 0
-                self.devices.add(f"/dev/{device.sys_name}")
-                self.disks_changed |= concerns_disks(source, device.sys_name, device.properties)
+                name, properties = device.sys_name, device.properties
+                self.devices.add(f"/dev/{name}")
+                self.disks_changed |= self._disk_events.concerns_disks(source, name, properties)
             except UnicodeDecodeError:  # not one of vastskyd's devices
                 self.disks_changed = True
             except OSError as error:
@@ -82,20 +84,3 @@ def _take_socket_error(monitor: pyudev.Monitor) -> int:
     """
     with socket.socket(fileno=os.dup(monitor.fileno())) as duplicate:
         return duplicate.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
-
-
-def concerns_disks(source: str, kernel_name: str, properties: Mapping[str, str]) -> bool:
-    """Returns whether a block device event requires a rescan of this host's disks.
-
-    Events for vastskyd's own devices do not: each volume causes several, and a scan is slow.
-    Another program's device-mapper or md device may have claimed a disk. Only udev's event, which
-    follows the kernel's, identifies the owner.
-    """
-    if kernel_name.startswith("nbd"):
-        return False
-    if not kernel_name.startswith(("dm-", "md")):
-        return True
-    if source != "udev":
-        return False
-    is_internal = properties.get("VASTSKY_INTERNAL") == "1"  # set by our udev rules
-    return not is_internal and not properties.get("DM_UUID", "").startswith("VASTSKY-")

@@ -21,6 +21,7 @@ from vastskyd.model.state.needs import Account, MountPointState
 from vastskyd.model.units import GRAIN_BYTES
 from vastskyd.ports.volume_target import ServedVolume
 from vastskyd.simulator.kernel.contents import Contents
+from vastskyd.simulator.kernel.uevents import BlockTable
 from vastskyd.simulator.loop import Signal, context_of, delay
 from vastskyd.simulator.queues import RateQueue
 
@@ -275,7 +276,7 @@ class KernelState:
         self.networks: tuple[str, ...] = ()
         self.neighbours: dict[str, str] = {}  # by IP address, the MAC address that answers
         self.without_carrier: set[str] = set()  # some of `networks`
-        self.blocks: dict[str, Block] = {}
+        self.blocks: dict[str, Block] = BlockTable(lambda: self.notify(disks=True))
         self.links: dict[str, str] = {}
         self.locks: defaultdict[Block, asyncio.Lock] = defaultdict(asyncio.Lock)
         self.pulled: list[Block] = []
