@@ -18,7 +18,7 @@ from tools.lab.lab import Lab
 
 pytestmark = pytest.mark.lab
 
-SIGNALS_APART_S = 3
+SIGNALS_APART_S = 2
 PERSISTENT_JOURNAL = (
     "sed -i s/volatile/persistent/ /etc/systemd/journald.conf.d/lab.conf"
     " && systemctl restart systemd-journald && journalctl --flush"
@@ -152,9 +152,9 @@ def test_two_hosts_start_all_volumes_after_a_shutdown_on_a_ups(site):
 
     def signal(guest):
         time.sleep(SIGNALS_APART_S * order.index(guest.name))
-        guest.run("for folder in /mnt/ups-*; do basename $folder >$folder/file; done")
         guest.shutdown(LIMIT_S)
 
+    site.lab.run("for folder in /mnt/ups-*; do basename $folder >$folder/file; done")
     site.lab.each(signal, HOSTS)
     site.lab.each(lambda guest: site.power_on(guest.name), others)
     for name in names:
