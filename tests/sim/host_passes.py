@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from vastskyd.head import observer
 from vastskyd.head.batch import explained
+from vastskyd.head.deferrals import DEFERRAL_MAX_S
 from vastskyd.head.legs.monitor import Signals
 from vastskyd.head.planning import refused_writes
 from vastskyd.head.planning.assembly import Plan, plan_volume
@@ -135,7 +136,9 @@ def _stale_plans(head: _Head, state: Any, keys: set[str], now_s: float) -> Itera
     failures = monitor.look(role._desired, observed, signals, now_s).failures
     held = {volume for volume, _ in refused_writes.waiting(role._desired, observed)}
     postponed = {volume for volume, turn in role._assemblies.turns.items() if turn.is_postponed}
-    for volume in specs.keys() - keys - postponed:
+    deferred = {*role._observer.changes.deferred} - keys
+    yield from _deferred_wrongly(role, deferred, observed)
+    for volume in specs.keys() - keys - postponed - deferred:
         spec, connecting = specs[volume], connections.first_attempts()
         if not spec.attached and volume not in observed.volume_ids():
             continue
@@ -148,8 +151,36 @@ def _stale_plans(head: _Head, state: Any, keys: set[str], now_s: float) -> Itera
         readers = role._unmapping.snapshot_users.get(spec.id, ())
         act, problem = role._batches.running.get(spec.id), role._batches.problems.get(spec.id)
         full = explained(full, act, readers, problem)
-        if _comparable(full) != _comparable(head.plans[volume]) or volume in held:
-            yield f"{spec.name} rests with\n{head.plans[volume]}\nand a full pass gives\n{full}"
+        known = head.plans[volume]
+        if volume in role._deferrals.polled:
+            full, known = _without_progress(full), _without_progress(known)
+        if _comparable(full) != _comparable(known) or volume in held:
+            yield f"{spec.name} rests with\n{known}\nand a full pass gives\n{full}"
+
+
+def _deferred_wrongly(
+    role: HeadRole, deferred: set[str], observed: ObservedDevices
+) -> Iterator[str]:
+    """A pass must be unable to start anything for such a volume, and must not forget it."""
+    changes = role._observer.changes
+    remembered = changes._closure(set(changes.restless))
+    for volume in map(VolumeId, deferred):
+        task, since_s = role._deferrals._awaited[volume]
+        batch = role._batches.running.get(volume)
+        if task is not (batch.task if batch else None) and volume in observed.volumes:
+            yield f"volume {volume} is deferred without a batch"
+        if volume not in remembered or since_s < role._began_s - DEFERRAL_MAX_S:
+            yield f"volume {volume} is deferred since {since_s:.2f} s, or for ever"
+
+
+def _without_progress(plan: Plan) -> Plan:
+    if plan.status is None:
+        return plan
+    segments = (
+        replace(each, legs=tuple(replace(leg, done_bytes=0) for leg in each.legs))
+        for each in plan.status.segments
+    )
+    return replace(plan, status=replace(plan.status, segments=tuple(segments)))
 
 
 def _comparable(plan: Plan) -> Plan:

@@ -16,6 +16,7 @@ from vastskyd.head.blocked_volumes import BlockedVolumes, plan_forced_removal
 from vastskyd.head.changes import Changes, tracked_device
 from vastskyd.head.closing import open_volumes
 from vastskyd.head.copy_throttle import CopyThrottle, copy_progress
+from vastskyd.head.deferrals import Deferrals
 from vastskyd.head.legs.monitor import CLOSING_S, LegMonitor
 from vastskyd.head.legs.pauses import Pauses
 from vastskyd.head.legs.start_waits import LegWaits
@@ -130,6 +131,7 @@ class HeadRole:
         self._bases: dict[VolumeId, ObservedVolume] = {}
         self._waits, self._blocked = LegWaits(), BlockedVolumes(kernel, clock, self._wake)
         self._assemblies = Assemblies(self._waits)
+        self._deferrals = Deferrals()
         self._unmapping = Unmapping(kernel, self._server)
         self._syncs = SyncSettings(kernel.md, clock)
         self._batches = BatchRunner(
@@ -217,7 +219,8 @@ class HeadRole:
         if self._is_leaving:
             return most_s
         has_tasks = self._batches.running or self._background.tasks
-        if has_tasks or self._scrubber.busy or self._uses.busy or self._copies:
+        is_copying = self._copies or self._deferrals.polled
+        if has_tasks or self._scrubber.busy or self._uses.busy or is_copying:
             most_s = min(most_s, _TICK_S)
         now_s = self._clock.monotonic_s()
         timers = (self._waits, self._monitor, self._server, self._observer, self._bad_blocks)
@@ -256,7 +259,11 @@ class HeadRole:
             return self._result
         busy = self._begin_pass(desired)
         await self._server.check_host()
-        changes.marked.update(self._waits.expired(self._clock.monotonic_s()))
+        now_s = self._clock.monotonic_s()
+        changes.marked.update(self._waits.expired(now_s))
+        changes.marked.update(self._assemblies.next_in_turn(busy, now_s))
+        changes.marked.update(self._deferrals.to_poll(now_s))
+        changes.deferred = self._deferrals.volumes(now_s)
         observed = await self._legs.observe(self._observer)
         if not changes.is_routine or observed is not self._observed:
             await self._examine(self._observer.desired_for(observed), observed, busy, revision)
@@ -345,14 +352,23 @@ class HeadRole:
             if (status := plans[spec.id].status) is not None:
                 self._statuses[spec.id] = await self._completed(spec, status, observed)
         self._legs.pacing.note_report(map(self._statuses.get, plans), self._clock.monotonic_s())
-        marked = self._observer.changes.marked
+        self._select_next(desired, observed, plans)
+
+    def _select_next(
+        self, desired: HeadDesiredState, observed: ObservedDevices, plans: Mapping[VolumeId, Plan]
+    ) -> None:
+        """Notes which of the examined volumes the next pass must cover."""
+        changes, running = self._observer.changes, self._batches.running
         restless = not_at_rest(desired, observed, plans, self._connections.silent)
-        waiting = self._waits.expiry_s.keys() & plans.keys()
-        assembling = waiting & self._assemblies.turns.keys()
+        assembling = self._waits.expiry_s.keys() & plans.keys() & self._assemblies.turns.keys()
         idle = only_connecting(assembling, observed, plans, self._connections.is_running)
-        marked.update(self._assemblies.to_examine({*restless, *waiting} - idle))
-        marked.update(self._monitor.restless, running)
-        marked.update(self._scrubber.ending, self._server.stalls)
+        changes.restless.update(self._assemblies.to_examine(set(restless) - idle), running)
+        changes.marked.update(self._monitor.restless, self._scrubber.ending, self._server.stalls)
+        tasks, now_s = self._background.tasks, self._clock.monotonic_s()
+        self._deferrals.follow_resyncs(observed, now_s)
+        for spec in desired.volumes:
+            batch = running.get(spec.id)
+            self._deferrals.follow(spec, observed, plans[spec.id], batch, tasks, now_s)
 
     async def _completed(
         self, spec: VolumeSpec, status: VolumeStatus, observed: ObservedDevices
@@ -486,7 +502,7 @@ class HeadRole:
 
     def _cut(self, action: Disconnect) -> None:
         """Disconnects in the background, since the kernel may wait for the dead connection."""
-        self._observer.changes.marked.add(action.device)
+        self._observer.changes.restless.add(action.device)
         self._start(action.device, lambda: action.run(self._kernel))
 
     async def _suspend(self, leg: LegName, cuts: list[asyncio.Task[None]]) -> None:

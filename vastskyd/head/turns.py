@@ -126,11 +126,20 @@ class Assemblies:
         return changed
 
     def to_examine(self, restless: Iterable[str]) -> set[str]:
-        """Returns what the next pass must cover. Of the postponed volumes, these are the next in
-        turn and those with progress to report; otherwise the work would grow quadratically."""
+        """Returns what the next pass must cover. Of the postponed volumes, these are only those
+        with progress to report; otherwise the work would grow quadratically."""
         queue = [volume for volume, turn in self.turns.items() if turn.is_postponed]
         outdated = (volume for volume, turn in self.turns.items() if turn.passed != turn.reported)
-        return set(restless).difference(queue).union(queue[:ASSEMBLED_AT_ONCE], outdated)
+        return set(restless).difference(queue).union(outdated)
+
+    def next_in_turn(self, running: Container[VolumeId], now_s: float) -> list[VolumeId]:
+        """Returns the postponed volumes for which a turn is free."""
+        queue = [volume for volume, turn in self.turns.items() if turn.is_postponed]
+        return queue[: self._free(running, now_s)]
+
+    def _free(self, running: Container[VolumeId], now_s: float) -> int:
+        taken = [v for v, t in self.turns.items() if v in running and now_s < t.batch_s + _BATCH_S]
+        return max(0, ASSEMBLED_AT_ONCE - len(taken))
 
     def _advance(self, advanced: Turn, stage: int, now_s: float) -> None:
         """Only a volume's new stages count, so that every wait ends."""
@@ -145,9 +154,8 @@ class Assemblies:
         self, ready: Container[VolumeId], running: Container[VolumeId], now_s: float
     ) -> set[VolumeId]:
         """Returns which of the volumes that are `ready` for a batch must wait."""
-        taken = sum(v in running and now_s < t.batch_s + _BATCH_S for v, t in self.turns.items())
         queue = [volume for volume in self.turns if volume in ready and volume not in running]
-        free = max(0, ASSEMBLED_AT_ONCE - taken)
+        free = self._free(running, now_s)
         for volume in queue[:free]:
             self.turns[volume].batch_s = now_s
         return set(queue[free:])

@@ -22,7 +22,10 @@ _ID = re.compile(r"[0-9a-f]{16,24}")
 class DeviceChanges:
     """Tracks the changes for one role. `marked` are the keys that its next pass must cover, and
     `_taken` those of the current one, which are repeated if it ends without `finish`. `is_routine`:
-    no event or mark has caused the current pass. `signalled` are the keys with a new event."""
+    no event or mark has caused the current pass. `signalled` are the keys with a new event.
+
+    `restless` keys and those with events are covered as well, but not while they are related to a
+    `deferred` one and to no marked one."""
 
     def __init__(self, kernel: Kernel, clock: Clock) -> None:
         self._kernel = kernel
@@ -31,6 +34,8 @@ class DeviceChanges:
         self._related: defaultdict[str, set[str]] = defaultdict(set)
         self._check_s = self._forget_s = 0.0
         self.marked: set[str] = set()
+        self.restless: set[str] = set()
+        self.deferred: Collection[str] = ()
         self._taken: set[str] = set()
         self.is_routine = False
         self.signalled: set[str] = set()
@@ -53,18 +58,24 @@ class DeviceChanges:
         self.signalled = set(changed_keys(self._events, events))
         for key in self.signalled:
             self.relate(key, *_ID.findall(key))
-            self.marked.add(key)
-        pending = self.marked | self._taken
-        self._events, self.marked, self._taken = events, set(), set()
-        while pending:
-            self._taken.add(key := pending.pop())
-            pending |= self._related[key] - self._taken
+        self._taken = self._closure(self.marked | self._taken)
+        others = (self.restless | self.signalled) - self._taken
+        self.restless = others & self._closure(set(self.deferred)) if others else set()
+        self._taken |= self._closure(others - self.restless)
+        self._events, self.marked = events, set()
         self.is_routine = not self._taken
         if ALL_DEVICES not in self._taken and now_s < self._check_s:
             return self._taken
         self._taken.add(ALL_DEVICES)
         self._check_s = now_s + max(CHECK_MIN_S, CHECK_PER_DEVICE_S * len(events))
         return None
+
+    def _closure(self, pending: set[str]) -> set[str]:
+        found: set[str] = set()
+        while pending:
+            found.add(key := pending.pop())
+            pending |= self._related[key] - found
+        return found
 
     async def devices(self, scope: Collection[str] | None) -> tuple[DmDevice, ...]:
         """Returns the device-mapper devices among the keys that `take` has returned."""

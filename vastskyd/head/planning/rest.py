@@ -33,7 +33,7 @@ def not_at_rest(
     yield from (volume for (volume, _), each in observed.mirrors.items() if each.copying)
     yield from (volume for volume, _ in observed.copies)
     for (volume, _), array in observed.arrays.items():
-        if array.sync_action != "idle" or array.writes_held:
+        if array.sync_action not in ("idle", "resync") or array.writes_held:
             yield volume
     for volume, pool in observed.pools.items():
         is_writable = pool.status.condition is PoolCondition.WRITABLE
@@ -42,6 +42,12 @@ def not_at_rest(
             yield volume
     # Only the NBD driver reports a dead connection.
     yield from (path.name.extent for path in observed.paths if path.transport is not Transport.NBD)
+
+
+def resyncing(observed: ObservedDevices) -> set[VolumeId]:
+    """Returns the volumes whose legs md compares after an unclean stop, as all of a failed head's.
+    Only the progress changes without an event."""
+    return {volume for (volume, _), each in observed.arrays.items() if each.sync_action == "resync"}
 
 
 def only_connecting(
