@@ -11,12 +11,14 @@ import msgspec
 from tests.manager.desired_states import desired_states
 from vastskyd.manager.derived.desired_state_builder import DesiredStateBuilder
 from vastskyd.manager.rules.reconcile import reconcile
+from vastskyd.manager.rules.scope import SWEEP_MIN_S, SWEEP_PER_VOLUME_S
 from vastskyd.manager.service import Manager
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.indexes import Indexes
 from vastskyd.manager.state.pending_volumes import PendingVolumes
 from vastskyd.manager.state.space.balancing import Balancing
+from vastskyd.model.changes import changed_keys
 from vastskyd.model.ids import NodeId
 from vastskyd.model.memo import Memo
 from vastskyd.model.protocol.patches import desired_after
@@ -45,7 +47,7 @@ def compared() -> Iterator[None]:
             rechecked_s[manager] = wall_s
         # Schedules and scrubs that have become due since the last recheck are left to the next.
         if not overlooked and _overlooked(manager, passed_s[manager], manager._clock.now_s()):
-            overlooked.extend(_overlooked(manager, passed_s[manager], rechecked_s[manager]))
+            overlooked.extend(_overdue(manager, passed_s[manager], rechecked_s[manager]))
         if not overlooked:
             overlooked.extend(_told_wrongly(manager, told.get(manager._sender._desired, {})))
         if not overlooked:
@@ -73,6 +75,16 @@ def compared() -> Iterator[None]:
     assert not overlooked, "\n".join(overlooked)
 
 
+def _overdue(manager: Manager, passed_s: float, wall_s: float) -> list[str]:
+    """Omits what the next sweep of the parked volumes will find, if it is not overdue itself."""
+    found, swept_s = _overlooked(manager, passed_s, wall_s), manager._scope.swept_s
+    parked_s = max(SWEEP_MIN_S, SWEEP_PER_VOLUME_S * len(manager._state.volumes))
+    if found and swept_s < passed_s < swept_s + parked_s:
+        swept_wall_s = manager._clock.now_s() - (manager._clock.monotonic_s() - swept_s)
+        return found if _overlooked(manager, swept_s, min(wall_s, swept_wall_s)) else []
+    return found
+
+
 def _overlooked(manager: Manager, passed_s: float, wall_s: float) -> list[str]:
     """Returns what the rules would still change if they looked at all volumes, unless there was
     news while the pass was written to the disk: then another pass follows."""
@@ -82,7 +94,7 @@ def _overlooked(manager: Manager, passed_s: float, wall_s: float) -> list[str]:
     context = msgspec.structs.replace(_fresh_context(manager), monotonic_s=passed_s, wall_s=wall_s)
     reconcile(context, set(manager._paused_rules))
     if not context.records.changed:
-        return []
+        return _other_timers(manager, context)
     pending = list(manager._pending._not_at_rest)
     changes = (
         difference
@@ -90,6 +102,15 @@ def _overlooked(manager: Manager, passed_s: float, wall_s: float) -> list[str]:
         for difference in _differences(getattr(manager._state, table).get(key), record, str(key))
     )
     return [f"of {pending} pending:", *changes]
+
+
+def _other_timers(manager: Manager, full: PlanningContext) -> list[str]:
+    """Returns the timers of parked volumes that a full pass has started, restarted or stopped."""
+    parked, known = manager._pending.parked, manager._condition_timers
+    changed = [key for key in changed_keys(known, full.condition_timers) if key[0] in parked]
+    jobs = changed_keys(manager._job_timers, full.job_timers)
+    changed += [key for key in jobs if full.records.jobs[key[0]].subject in parked]
+    return [f"a full pass changes the timer {key} of a parked volume" for key in changed]
 
 
 def _indexed_wrongly(records: ClusterState) -> list[str]:

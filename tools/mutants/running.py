@@ -21,7 +21,7 @@ MUTANTS = (
         "running-all-at-rest",
         "the manager skips volumes with pending work",
         "vastskyd/manager/state/pending_volumes.py",
-        ("                self._not_at_rest[volume.id] = None\n", "                pass\n"),
+        ("                restless[volume.id] = volume\n", "                pass\n"),
         "tests/sim/test_full_pass.py::test_incremental_pass_matches_under_random_faults",
     ),
     mutant(

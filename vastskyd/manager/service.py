@@ -36,7 +36,7 @@ from vastskyd.manager.restart_monitor import RestartMonitor
 from vastskyd.manager.returning_hosts import ReturningHosts
 from vastskyd.manager.rules.hosts.managers import displace, managers_to_retry
 from vastskyd.manager.rules.reconcile import BrokenRuleError, next_timeout_s, reconcile
-from vastskyd.manager.rules.rest import RestJudge
+from vastskyd.manager.rules.scope import PassScope
 from vastskyd.manager.state.absences import is_premature
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import NotYetError, PlanningContext, Policy
@@ -53,7 +53,7 @@ from vastskyd.model.api import requests
 from vastskyd.model.api import views as answers
 from vastskyd.model.api.requests.base import long_poll_s
 from vastskyd.model.api.statistics import ShowStatistics
-from vastskyd.model.cluster.jobs import JobKind, JobState
+from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.errors import (
     ConflictError,
     DeniedError,
@@ -133,6 +133,7 @@ class Manager:
         self._changes = ChangeQueue()
         self._pending = PendingVolumes()
         self._pending.add_all(self._state)
+        self._scope = PassScope()
         self._spaces = FreeSpaces()
         self._balancing = Balancing()
         self._history = WorkHistory()
@@ -268,13 +269,13 @@ class Manager:
         self._forget_removed_nodes()
         self._end_first_wait()
         self._recheck()
-        self._begin_pass()
+        self._scope.begin(self._context())
         context = self._apply_rules()
         self._probes.ping(sorted(context.to_ping))
         self._reported = report_absences(context, self._reported)
         try:
             await self._commit(context)
-            self._pending.settle(context.records, RestJudge(context).rest_of)
+            self._scope.end(context)
             if self._store.error:
                 await self._store.retry(self._state)
         except NoSpaceError:
@@ -296,15 +297,6 @@ class Manager:
         """Whether desired states may be sent. After a start, the rules first check all volumes,
         because the order of rebuilds depends on all of them."""
         return bool(self._state.cluster and self._sender.revision and self._knows_all)
-
-    def _begin_pass(self) -> None:
-        jobs = [job for job in self._state.jobs.values() if job.state is JobState.RUNNING]
-        # A repeated attach changes no volume, and may wait only for its head's first report.
-        if not self._pending.waiting:
-            self._pending.add(VolumeId(job.subject) for job in jobs if job.kind is JobKind.ATTACH)
-        running = {job.subject for job in jobs}
-        in_work = {*map(VolumeId, running), *(volume for volume, _ in self._condition_timers)}
-        self._pending.begin_pass(self._state, RestJudge(self._context()).rest_of, in_work)
 
     def _forget_removed_nodes(self) -> None:
         for node in self._node_status.take_removed(self._state.nodes):
@@ -366,6 +358,7 @@ class Manager:
         if self._sender.has_work or self._store.error:
             return _TICK_S
         left_s = [self._recheck_s - context.monotonic_s, next_timeout_s(then) - took_s]
+        left_s.append(self._scope.sweep_left_s(context))
         if self._awaited:
             left_s.append(_TICK_S)
         for node, event_s in absent_nodes(context):

@@ -42,7 +42,7 @@ from vastskyd.model.state.desired_state import (
 )
 
 # With fewer extents and volumes than this, a patch would save little.
-_PATCHES_FROM = 100
+_PATCHES_FROM = 20
 
 
 class _Sent(msgspec.Struct):
@@ -133,7 +133,7 @@ class DesiredStateBuilder:
         is_large = len(status.extents) + len(status.volumes) >= _PATCHES_FROM
         if is_new and is_large and sent.can_patch:
             # Volumes that are not at rest depend on much more than their records.
-            busy = {each.id for each in context.volumes() if each.id in sent.volumes}
+            busy = sent.volumes.keys() & context.pending.in_progress()
             volumes = tuple(sorted(sent.changed_volumes | busy))
             extents = tuple(sorted(sent.changed_extents))
             desired = self._build(context, node, managers, extents, volumes)

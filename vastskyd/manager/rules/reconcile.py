@@ -128,8 +128,20 @@ def _apply(rules: Iterable[_Rule], context: PlanningContext) -> None:
 
 
 def next_timeout_s(context: PlanningContext) -> float:
-    """Returns the time until the next timeout that a rule waits for, or infinity. It is calculated
-    exactly as in the rules: a rounding difference would wake the manager too early or never."""
+    """Returns the time until a rule must run again although nothing has happened, or infinity."""
+    left_s = [next_deadline_s(context)]
+    if context.balancing.has_work:
+        round_s = context.balancing.next_s - context.monotonic_s
+        left_s.append(round_s if round_s > 0 else _CONDITION_POLL_S)
+    if context.condition_timers:  # their rules check the timeouts
+        left_s.append(_CONDITION_POLL_S)
+    return min(left_s)
+
+
+def next_deadline_s(context: PlanningContext) -> float:
+    """Returns the time until the next timeout of a host, a job or a scrub, or infinity. It is
+    calculated exactly as in the rules: a rounding difference would wake the manager too early or
+    never."""
     policy = context.policy
     bounds_s = (
         *{extended_delay_s(policy.failover_delay_s, n) for n in range(FALSE_ALARMS_MAX + 1)},
@@ -158,12 +170,7 @@ def next_timeout_s(context: PlanningContext) -> float:
         for node in context.records.nodes.values()
         if node.maintenance is not None
     ]
-    if context.balancing.has_work:
-        round_s = context.balancing.next_s - context.monotonic_s
-        left_s.append(round_s if round_s > 0 else _CONDITION_POLL_S)
-    if context.condition_timers:  # their rules check the timeouts
-        left_s.append(_CONDITION_POLL_S)
-    return min((each_s for each_s in left_s if each_s > 0), default=float("inf"))
+    return min([each_s for each_s in left_s if each_s > 0], default=float("inf"))
 
 
 # These start work that can wait, and whose result depends on which hosts are available.

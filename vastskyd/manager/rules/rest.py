@@ -67,27 +67,10 @@ class RestJudge:
         all of them. `status` reports nothing about such a volume.
         """
         if (
-            volume.state is not _AVAILABLE
-            or volume.scrub is not None
-            or volume.unclean
+            volume.unclean
             or volume.moved_from
-            or volume.lost_ranges
-            or ((volume.lacks_blocks or volume.holders) and volume.attachment is not None)
-            or volume.id in self._context.records.indexes.kept
-            or (volume.split_from and split_brain(self._context.records, volume))
-            or volume.growing
-            or volume.queued_bytes
-            or (volume.pool is not None and volume.pool.group)
-            or (volume.shared and not self._has_settled_uses(volume))
-            or (volume.unformatted and volume.attachment is not None)
+            or self.has_work(volume)
             or _changes_cache(self._context, volume)
-            or has_unsafe_transport(volume)
-            or volume.outside_class != is_outside_class(self._context, volume)
-            or volume.crowded_racks != (self._has_racks and crowded_racks(self._context, volume))
-            or has_clones(volume)
-            or is_scrub_due(self._context, volume)
-            or is_snapshot_due(self._context, volume)
-            or any(has_work(self._context, volume) for has_work in self._work_checks)
             or (volume.attachment is not None and not self._is_in_use(volume, volume.attachment))
         ):
             return None
@@ -110,6 +93,29 @@ class RestJudge:
         if sizes and sizes.count(sizes[0]) != len(sizes):  # state/space/sector_sizes.py
             return None
         return len(self._awaited.intersection(nodes)) if self._awaited else 0
+
+    def has_work(self, volume: Volume) -> bool:
+        """Returns whether the volume needs attention, apart from its attachment and its legs."""
+        return bool(
+            volume.state is not _AVAILABLE
+            or volume.scrub is not None
+            or volume.lost_ranges
+            or ((volume.lacks_blocks or volume.holders) and volume.attachment is not None)
+            or volume.id in self._context.records.indexes.kept
+            or (volume.split_from and split_brain(self._context.records, volume))
+            or volume.growing
+            or volume.queued_bytes
+            or (volume.pool is not None and volume.pool.group)
+            or (volume.shared and not self._has_settled_uses(volume))
+            or (volume.unformatted and volume.attachment is not None)
+            or has_unsafe_transport(volume)
+            or volume.outside_class != is_outside_class(self._context, volume)
+            or volume.crowded_racks != (self._has_racks and crowded_racks(self._context, volume))
+            or has_clones(volume)
+            or is_scrub_due(self._context, volume)
+            or is_snapshot_due(self._context, volume)
+            or any(has_work(self._context, volume) for has_work in self._work_checks)
+        )
 
     def _has_settled_uses(self, volume: Volume) -> bool:
         context = self._context

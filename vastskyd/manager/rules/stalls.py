@@ -36,7 +36,7 @@ def watch_work(context: PlanningContext) -> None:
 
 def _transfers(context: PlanningContext) -> Iterator[tuple[ExtentId, int]]:
     """Yields how far each extent has been copied or wiped."""
-    for volume in context.volumes():
+    for volume in context.volumes_to_show():
         for extent, leg in leg_statuses(context, volume).items():
             if leg.done_bytes:
                 yield extent, leg.done_bytes

@@ -155,7 +155,7 @@ class PlanningContext(SpaceContext, frozen=True, kw_only=True):
     def volumes(self) -> list[Volume]:
         """Returns the volumes to examine in this pass.
 
-        The others are at rest (rules/rest.py) or deferred to a later pass.
+        The others are at rest (rules/rest.py), parked (rules/scope.py) or deferred to a later pass.
         """
         return self.pending.take(self.records)
 
@@ -273,9 +273,10 @@ class PlanningContext(SpaceContext, frozen=True, kw_only=True):
         )
         self.records.put(job)
         ended = [j for j in self.records.jobs.values() if j.state is not JobState.RUNNING]
-        # By distance, so that the latest jobs also remain after the clock was set back.
-        for old in sorted(ended, key=lambda j: -abs(self.wall_s - j.ended_s))[: -JOBS_MAX or None]:
-            self.records.delete(old)
+        if (surplus := len(ended) - JOBS_MAX) > 0:
+            # By distance, so that the latest jobs also remain after the clock was set back.
+            for old in sorted(ended, key=lambda j: -abs(self.wall_s - j.ended_s))[:surplus]:
+                self.records.delete(old)
         return job
 
     def ensure_job(self, kind: JobKind, subject: str, about: str, total_bytes: int = 0) -> Job:
@@ -333,7 +334,11 @@ class PlanningContext(SpaceContext, frozen=True, kw_only=True):
         self, follow: "Callable[[PlanningContext, Job], None]", *kinds: JobKind
     ) -> None:
         """Calls `follow` for each running job of these kinds. A VastskyError fails the job."""
-        for job in self.all_running_jobs(*kinds):
+        jobs = self.all_running_jobs(*kinds)
+        skipped = self.pending.skipped() if jobs else ()
+        for job in jobs:
+            if job.subject in skipped:
+                continue
             try:
                 follow(self, job)
             except VastskyError as error:

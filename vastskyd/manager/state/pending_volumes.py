@@ -4,8 +4,8 @@ The duration of a pass then depends on the work to do, not on the number of volu
 may be too large, which costs time, but is never too small.
 """
 
-from collections.abc import Callable, Container, Iterable, Iterator
-from itertools import chain, islice
+from collections.abc import Callable, Collection, Container, Iterable, Iterator
+from itertools import chain, filterfalse, islice
 from typing import TypeVar
 
 from vastskyd.manager.state.cluster_state import Change, ClusterState, Transaction
@@ -71,7 +71,8 @@ class PendingVolumes:
 
     If very many volumes have changed, each pass examines a batch and the rest stay in `waiting`.
     `unreported` maps volumes that lack only hosts' first reports to the number of missing reports:
-    no rule has to examine them, but `status` shows them.
+    no rule has to examine them, but `status` shows them. Neither do the rules examine `parked`
+    volumes, which are not at rest but wait for a report (rules/scope.py).
     """
 
     def __init__(self) -> None:
@@ -80,6 +81,35 @@ class PendingVolumes:
         self.unreported: dict[VolumeId, int] = {}
         self._unsent = Unsent(everything=True)
         self._not_at_rest: dict[VolumeId, None] = {}
+        self._unparked: dict[VolumeId, None] = {}
+        self.parked: set[VolumeId] = set()
+
+    def park(self, volume: VolumeId) -> None:
+        """Its desired state is compared once more, because patches omit it from now on."""
+        self._unsent.volumes[volume] = None
+        self.parked.add(volume)
+        del self._unparked[volume]
+
+    def unpark(self, volumes: Collection[VolumeId]) -> None:
+        if not self.parked.isdisjoint(volumes):
+            self.parked = self.parked.difference(volumes)
+            self._list_unparked()
+
+    def unpark_all(self) -> None:
+        """Their desired states are compared as well, because those depend on the same facts."""
+        self.add_unsent(filter(self.parked.__contains__, self._not_at_rest))
+        self.unpark(self.parked)
+
+    def _list_unparked(self) -> None:
+        self._unparked = dict.fromkeys(filterfalse(self.parked.__contains__, self._not_at_rest))
+
+    def in_progress(self) -> Collection[VolumeId]:
+        """Returns the volumes that the last pass has left neither at rest nor parked."""
+        return self._unparked
+
+    def skipped(self) -> set[VolumeId]:
+        """Returns the parked volumes that have not changed since the pass began."""
+        return self.parked.difference(self.news.volumes)
 
     def begin_pass(
         self,
@@ -92,6 +122,7 @@ class PendingVolumes:
         Volumes that are still at rest are skipped, unless they are in `in_work`.
         """
         self.waiting |= self.news.volumes
+        self.unpark(self.waiting)
         chosen: dict[VolumeId, None] = {}
         self.news.volumes = chosen
         tested = list(islice(self.waiting, _RESTING_AT_ONCE))
@@ -231,7 +262,8 @@ class PendingVolumes:
 
     def take(self, records: Transaction) -> list[Volume]:
         """Returns the volumes for this pass, including any changed by the transaction."""
-        return self._take(records, {})
+        self.follow(records)
+        return self._take(records, self._unparked | self.news.volumes)
 
     def take_all(self, records: Transaction) -> list[Volume]:
         """Returns the volumes that may not be at rest, including those outside this pass.
@@ -239,19 +271,18 @@ class PendingVolumes:
         If there are very many, as after a start, the list is truncated and `omitted_count` counts
         the rest.
         """
-        others = islice(chain(self.waiting, self.unreported), _SHOWN_MAX)
-        return self._take(records, dict.fromkeys(others))
+        self.follow(records)
+        others = dict.fromkeys(islice(chain(self.waiting, self.unreported), _SHOWN_MAX))
+        return self._take(records, self._not_at_rest | self.news.volumes | others)
 
     @property
     def omitted_count(self) -> int:
         """Returns how many possibly pending volumes `take_all` omits."""
         return max(0, len(self.waiting) + len(self.unreported) - _SHOWN_MAX)
 
-    def _take(self, records: Transaction, others: dict[VolumeId, None]) -> list[Volume]:
-        self.follow(records)
+    def _take(self, records: Transaction, pending: Iterable[VolumeId]) -> list[Volume]:
         if self.news.everything:
             return list(records.volumes.values())
-        pending = self._not_at_rest | self.news.volumes | others
         return list(filter(None, map(records.volumes.get, pending)))
 
     def follow(self, records: Transaction) -> None:
@@ -265,6 +296,8 @@ class PendingVolumes:
                         self._follow(records, record)
 
     def _follow(self, records: ClusterState, changed: Record) -> None:
+        if self.parked and isinstance(changed, Disk | Node | Cluster):
+            self.unpark_all()
         match changed:
             case Volume():
                 self.add([changed.id])
@@ -279,19 +312,25 @@ class PendingVolumes:
             case Cluster() if not self.news.everything:
                 self.add_all(records)
 
-    def settle(self, records: Transaction, rest_of: RestOf) -> None:
-        """Ends a pass: clears the changes and drops the volumes that are now at rest."""
+    def settle(self, records: Transaction, rest_of: RestOf) -> list[Volume]:
+        """Ends a pass: clears the changes and drops the volumes that are now at rest. Returns the
+        other volumes that it has examined."""
         looked_at = self.take(records)
+        self.parked = self.parked.difference(self.news.volumes)
         for volume_id in self.news.volumes:  # including deleted volumes
             self.unreported.pop(volume_id, None)
-        self._not_at_rest = {}
+        restless = {}
         for volume in looked_at:
             missing = rest_of(volume)
             if missing is None:
-                self._not_at_rest[volume.id] = None
+                restless[volume.id] = volume
             elif missing:
                 self.unreported[volume.id] = missing
+        in_order, kept = chain(self._not_at_rest, restless), self.parked.union(restless)
+        self._not_at_rest = dict.fromkeys(filter(kept.__contains__, in_order))
+        self._list_unparked()
         self.news.clear()
+        return list(restless.values())
 
 
 def _may_concern_volumes(old: Record | None, new: Record | None) -> bool:

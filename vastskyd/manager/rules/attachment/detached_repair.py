@@ -80,7 +80,7 @@ _CURRENT_STATES = (LegState.IN_SYNC, LegState.JOINING)
 
 def repair_detached(context: PlanningContext) -> None:
     """Starts, follows and ends repairs. Volumes with the fewest reachable legs come first."""
-    known = {volume_id for volume_id, _ in context.condition_timers}
+    known = {volume_id for volume_id, _ in context.condition_timers} - context.pending.skipped()
     for volume_id in [each for each in known if each not in context.records.volumes]:
         context.clear_timers(volume_id, *_CONDITIONS, *CLONE_CONDITIONS, READ_FAILED)
     check = RepairCheck(context)

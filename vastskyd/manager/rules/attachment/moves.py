@@ -120,6 +120,7 @@ def follow_moves(context: PlanningContext) -> None:
     may_judge = not (stopped_nodes(context) or awaited_hosts(context))
     watched: set[VolumeId] = set()
     recovering: set[VolumeId] = set()
+    parked = context.pending.skipped()
     for each in context.volumes():
         volume = _record_arrival(context, each)
         on = _wanted_attachment(volume)
@@ -136,7 +137,7 @@ def follow_moves(context: PlanningContext) -> None:
             _follow_departure(context, volume, on)
         elif not _follow_link(context, volume, on) and (why := head_failure(context, volume, on)):
             _leave_failed_head(context, volume, on, why)
-    for timed, name in list(context.condition_timers):
+    for timed, name in [each for each in context.condition_timers if each[0] not in parked]:
         if (name in _TIMERS and timed not in watched) or (
             name == _STABLE and timed not in recovering
         ):

@@ -1,5 +1,6 @@
 """Advances the state of each attachment according to the hosts' reports."""
 
+import math
 from collections.abc import Callable
 
 import msgspec
@@ -93,7 +94,8 @@ _HAS_QUORUM = "has-quorum"
 
 def follow_attachments(context: PlanningContext) -> None:
     """Advances each volume's attachment by applying the rule for its state."""
-    for timed in [volume for volume, name in context.condition_timers if name == _HAS_QUORUM]:
+    waiting = {volume for volume, name in context.condition_timers if name == _HAS_QUORUM}
+    for timed in waiting - context.pending.skipped():
         on = context.records.volumes[timed].attachment if timed in context.records.volumes else None
         if on is None or on.state not in (AttachmentState.FENCING, AttachmentState.ATTACHING):
             context.clear_timers(timed, _HAS_QUORUM)
@@ -134,6 +136,13 @@ def _awaits_other_legs(context: PlanningContext, volume: Volume, attachment: Att
         return waited_s < _OTHER_LEGS_S
     quorum_s = min(_OTHER_LEGS_MAX_S, context.wall_s - attachment.since_s - waited_s)
     return waited_s < (max(_OTHER_LEGS_S, quorum_s) if attachment.fences else _OTHER_LEGS_MAX_S)
+
+
+def other_legs_until_s(context: PlanningContext, volume: Volume, attachment: Attachment) -> float:
+    """Returns the earliest time at which fencing may stop waiting for the legs beyond the quorum;
+    infinity if it does not wait for them."""
+    _, since_s = context.condition_timers.get((volume.id, _HAS_QUORUM), ("", math.inf))
+    return since_s + _OTHER_LEGS_S if attachment.state is AttachmentState.FENCING else math.inf
 
 
 def is_omitted(

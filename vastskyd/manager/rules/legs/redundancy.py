@@ -52,6 +52,7 @@ from vastskyd.model.units import format_size
 # Module constants for speed: these are compared for each leg of a large cluster.
 _LOST = frozenset({DiskState.MISSING, DiskState.FAILED})
 _LOST_EXTENT = ExtentCondition.FAILED
+_STALE = (LegState.BEHIND, LegState.REBUILDING)
 
 _FAILED_LEGS_MAX, _UNSTABLE_PAUSE_S = 3, 60.0
 
@@ -328,9 +329,13 @@ def rebuilds_by_disk(context: PlanningContext) -> Counter[DiskId]:
     """Returns how many legs wait to be read from or written to each disk. A lost leg counts at the
     disks that it will be copied from."""
     rebuilds: Counter[DiskId] = Counter()
-    for _, segment, leg in context.legs():
-        if leg.state not in (LegState.IN_SYNC, LegState.JOINING):
-            rebuilds.update(disks_of(context, {leg.extent, *segment.in_sync()}))
+    volumes = context.volumes()
+    volumes += filter(None, map(context.records.volumes.get, context.pending.skipped()))
+    for volume in volumes:
+        for segment in volume.active_segments():
+            for leg in segment.legs:
+                if leg.state not in (LegState.IN_SYNC, LegState.JOINING):
+                    rebuilds.update(disks_of(context, {leg.extent, *segment.in_sync()}))
     return rebuilds
 
 
@@ -457,7 +462,8 @@ def admitted_rebuilds(context: PlanningContext) -> dict[ExtentId, set[DiskId]]:
     waiting = {
         leg.extent: (volume, segment, leg, disks_of(context, {leg.extent, *segment.in_sync()}))
         for volume, segment, leg in context.legs()
-        if _can_be_rebuilt(context, leg)
+        if leg.state in _STALE
+        and _can_be_rebuilt(context, leg)
         and _has_copying_head(context, volume, segment)
         and not segment.unreadable
         and not mirror_obstacle(context, volume, segment)
@@ -487,12 +493,11 @@ def _has_copying_head(context: PlanningContext, volume: Volume, segment: Segment
 
 
 def _can_be_rebuilt(context: PlanningContext, leg: Leg) -> bool:
-    """Returns whether the leg is out of sync, and its host is ready to take its data."""
+    """Returns whether the host of a stale leg is ready to take its data."""
     extent = context.records.extents.get(leg.extent)
     node = context.node_of(leg.extent)
     return (
-        leg.state in (LegState.BEHIND, LegState.REBUILDING)
-        and extent is not None
+        extent is not None
         and extent.state is ExtentState.READY
         and not is_condemned(context.records, leg.extent)
         and node is not None
