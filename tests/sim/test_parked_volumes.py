@@ -138,7 +138,7 @@ def test_a_change_of_any_host_ends_the_parking(monkeypatch: pytest.MonkeyPatch) 
         await degrade(writers)
         await asyncio.sleep(70)
         monkeypatch.setattr(PendingVolumes, "unpark_all", counted)
-        writers.cluster.members["h2"]._agent.report_fields(keeps_parity=True)
+        writers.cluster.members["h2"]._agent.report_fields(key_ids=("0" * 16,))
         await asyncio.sleep(1)
         assert 1 in counts
 
