@@ -15,7 +15,7 @@ COPIES = 2
 
 def test_port_calls_of_an_attach_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     """Each question to an export server is a connection, which takes both sides a while. A scan of
-    the disks takes long, too, and the events of the volume's devices must cause none."""
+    the disks takes long, too, and an attach changes none."""
     asked: Counter[str] = Counter()
     step = Door.step
 
@@ -36,12 +36,12 @@ def test_port_calls_of_an_attach_are_bounded(monkeypatch: pytest.MonkeyPatch) ->
     assert asked["disks.list"] == 0
 
 
-def test_a_detach_causes_no_disk_scan() -> None:
+def test_the_devices_of_a_volume_cause_no_disk_scan() -> None:
     async def body(cluster: SimCluster) -> None:
         await cluster.create(size_bytes=12 * MIB, copies=COPIES)
-        await cluster.attach()
         kernels = [host.kernel for host in cluster.world.hosts.values()]
         before = [each.disk_changes for each in kernels]
+        await cluster.attach()
         await cluster.detach()
         assert [each.disk_changes for each in kernels] == before
 

@@ -15,6 +15,7 @@ from vastskyd.manager.rules import scope
 from vastskyd.manager.rules.attachment import head_failures
 from vastskyd.manager.state.pending_volumes import PendingVolumes
 from vastskyd.model.api import requests
+from vastskyd.model.cluster.jobs import JobKind, JobState
 from vastskyd.model.ids import NodeId
 
 
@@ -123,7 +124,22 @@ def test_a_sweep_finds_an_expired_timer(monkeypatch: pytest.MonkeyPatch) -> None
         writers.cluster.world.hosts["h2"].kernel.udev_is_stopped = False
 
     monkeypatch.setattr(scope, "SWEEP_MIN_S", 1.0)
+    monkeypatch.setattr(scope, "next_deadline_s", lambda _: 1e4)
     measure(body, ["two"], policy=replace(POLICY, attach_timeout_s=10.0))
+
+
+def test_a_new_job_of_a_parked_volume_is_followed() -> None:
+    """A repeated attach can start a job without changing its volume."""
+
+    async def body(writers: Writers) -> None:
+        cluster = writers.cluster
+        await degrade(writers)
+        manager, volume = cluster.members["m"].manager._current, cluster.state_of("two-0")
+        job = await manager._change(lambda c: c.start_job(JobKind.ATTACH, volume.id, volume.name))
+        await asyncio.sleep(0.1)
+        assert (await cluster.job(job)).state is JobState.DONE
+
+    measure(body, ["two"])
 
 
 def test_a_change_of_any_host_ends_the_parking(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -140,14 +140,14 @@ MUTANTS = (
         "each new device of a volume causes a scan of the disks",
         "vastskyd/udev/disk_events.py",
         (" or _precedes_start(properties))", ")"),
-        "tests/sim/test_control_cost.py::test_port_calls_of_an_attach_are_bounded",
+        "tests/sim/test_control_cost.py::test_the_devices_of_a_volume_cause_no_disk_scan",
     ),
     mutant(
         "scans-own-removal",
         "each removed device of a volume causes a scan of the disks",
         "vastskyd/udev/disk_events.py",
         ("return not was_removed", "return True"),
-        "tests/sim/test_control_cost.py::test_a_detach_causes_no_disk_scan",
+        "tests/sim/test_control_cost.py::test_the_devices_of_a_volume_cause_no_disk_scan",
     ),
     mutant(
         "scans-foreign-removal",

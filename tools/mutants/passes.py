@@ -34,7 +34,7 @@ MUTANTS = (
         "a request for a parked volume is not answered",
         _SCOPE,
         ("in changed_keys(before, running)]", "in ()]"),
-        _PARKED + "a_parked_volume_is_shown_and_accepts_requests",
+        _PARKED + "a_new_job_of_a_parked_volume_is_followed",
     ),
     mutant(
         "parked-sweep",
