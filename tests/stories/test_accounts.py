@@ -80,3 +80,18 @@ async def test_an_imported_file_system_gets_the_heads_ids(site):
     await site.create(mkfs="mkfs.ext4 -q -E root_owner=27:27 -d /srv/old {}")
     await site.run("volume serve db --mount --owner db --unit db.service")
     assert site.n1.sh(f"cd {MOUNT}; stat -c %U:%G . table").split() == ["db:db", "db:db"]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("first", ["--owner db", ""], ids=["older-release", "no-owner"])
+@story
+async def test_a_new_owner_exchanges_no_files_on_a_volume_without_a_record(site, first):
+    site.n1.add_accounts(db=4001, web=4002)
+    await site.serve(first)
+    site.n1.sh(f"cd {MOUNT}; touch table page; chown db: . table; chown web: page")
+    if first:
+        os.removexattr(site.n1.path(MOUNT), "trusted.vastsky.owner")
+    for owner in ("web", "db"):
+        await site.run(f"volume serve db --mount --owner {owner}")
+        found = site.n1.sh(f"cd {MOUNT}; stat -c %U:%G . table page").split()
+        assert found == [f"{owner}:{owner}", "db:db", "web:web"]

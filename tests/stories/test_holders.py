@@ -128,3 +128,38 @@ async def test_a_small_btrfs_is_served_and_grown(site):
     await site.run("volume grow db 512M")
     await asyncio.sleep(5)
     assert int(site.n1.sh(f"df -m --output=size {MOUNT}").split()[1]) > 500
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("command", ["failover", "move"])
+@story
+async def test_a_file_system_that_has_replaced_the_volume_stays_mounted(site, command):
+    await site.serve()
+    site.n1.sh("mount -t tmpfs -o X-mount.mkdir disk /home/disk; touch /home/disk/kept")
+    site.n1.sh(f"umount {MOUNT}; mount --bind /home/disk {MOUNT}")
+    await site.run(f"volume {command} db n2")
+    await site.until("n1 has stopped", 60, lambda: not site.world.hosts["n1"].kernel.served)
+    site.n1.sh(f"ls /home/disk/kept {MOUNT}/kept")
+
+
+@pytest.mark.long
+@story
+async def test_a_file_system_that_covers_the_volume_keeps_its_other_mounts(site):
+    await site.serve()
+    site.n1.sh("mount -t tmpfs -o X-mount.mkdir disk /home/disk; touch /home/disk/kept")
+    site.n1.sh(f"mount --bind /home/disk {MOUNT}")
+    await site.run("volume failover db n2")
+    await site.until("n1 has stopped", 60, lambda: not site.world.hosts["n1"].kernel.served)
+    assert MOUNT not in site.n1.sh("ls /home/disk/kept; cat /proc/mounts")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("kind", ["shared", "slave"])
+@story
+async def test_a_propagated_copy_of_the_mount_does_not_prevent_a_move(site, kind):
+    site.install("db.service", LEAVES_MOUNTS)
+    site.n1.sh(f"mount -o bind,X-mount.mkdir /srv /home/srv; mount --make-{kind} /home/srv")
+    await site.serve("--unit db.service")
+    site.n1.sh("mountpoint /home/srv/vastsky/db")
+    await site.run("volume move db n2")
+    assert "vastsky/db" not in site.n1.sh("cat /proc/mounts")

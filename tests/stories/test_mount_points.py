@@ -111,3 +111,46 @@ async def test_a_sandbox_that_hides_the_path_still_reaches_the_volume(site, path
     await site.serve(f"--mount-point {path}")
     site.n1.sh(f"systemctl start vastsky-trim@{(await site.volume('db')).id}")
     assert "lost+found" in site.n1.log()
+
+
+@pytest.mark.long
+@story(allowed_mount_points=("/var/lib/pg/17/main",))
+async def test_a_path_below_another_accounts_directory_is_refused(site):
+    site.n1.sh("mkdir -p /var/lib/pg/17/main; chown -R 4001 /var/lib/pg")
+    await site.create()
+    await asyncio.sleep(MOUNT_POINTS_AGAIN_S + 1)
+    output = await site.refused(f"{SERVE} --mkfs --mount-point /var/lib/pg/17/main")
+    assert "use /var/lib/pg as the mount point" in output
+
+
+@pytest.mark.long
+@with_paths
+async def test_a_change_after_which_a_unit_ends_at_once_is_undone(site):
+    program = f"sh -c 'mountpoint {DATA} && exec sleep infinity'"
+    site.install("db.service", f"[Service]\nExecStart={program}")
+    await site.serve(f"--mount-point {DATA} --unit db.service")
+    assert "previous settings" in await site.refused(f"{SERVE} --mount-point {OTHER}")
+    await site.reaches("serving", "n1")
+    site.n1.sh(f"mountpoint {DATA}")
+
+
+@pytest.mark.long
+@with_paths
+async def test_the_owner_does_not_change_in_a_remount_that_may_be_undone(site):
+    await serve_imported(site)
+    site.n1.add_accounts(web=4002)
+    assert "separate command" in await site.refused(f"{SERVE} --owner web --mount-options noexec")
+    assert (site.n1.sh(f"stat -c %U {DATA}"), starts(site.n1)) == ("db", 1)
+
+
+@pytest.mark.long
+@story
+async def test_an_option_that_a_bind_mount_would_hide_is_refused(site):
+    await site.serve()
+    site.n1.sh(f"mount -o bind,X-mount.mkdir {MOUNT} /home/app")
+    assert "without the option lazytime" in await site.refused(f"{SERVE} --mount-options lazytime")
+    site.n1.sh("umount /home/app")
+    await site.run(f"{SERVE} --mount-options lazytime")
+    site.n1.sh(f"mount --bind {MOUNT} /home/app")
+    await site.run(f"{SERVE} --mount-options lazytime,noatime")
+    assert "lazytime" in site.n1.sh(f"findmnt -no OPTIONS {MOUNT}")

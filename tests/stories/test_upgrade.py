@@ -55,3 +55,15 @@ async def test_a_new_vastskyd_leaves_a_running_unit_and_its_steps_alone(site):
     await asyncio.sleep(30)
     await site.reaches("serving", "n1")
     assert (site.n1.sh(f"cat {files}"), site.n1.shown("db.service", "MainPID")) == before
+
+
+@pytest.mark.long
+@story
+async def test_a_socket_that_the_older_drop_in_would_not_start_is_not_stopped(site):
+    site.install("db.service", "[Service]\nExecStart=sleep infinity")
+    site.install("db.socket", "[Socket]\nListenStream=/run/db\n[Install]\nWantedBy=story.target")
+    site.n1.sh("systemctl enable --now db.socket")
+    await site.serve()
+    site.n1.sh("cd /run/vastsky/served/*; rm owners.py; sed -i '/^    want_sockets$/d' steps")
+    await site.run("volume serve db --mount --unit db.service")
+    assert site.n1.shown("db.socket") == "active"

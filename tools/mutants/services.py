@@ -6,6 +6,7 @@ _SERVED = "vastskyd/transports/served"
 _UNITS = "tests/stories/test_units.py"
 _HOLDERS = "tests/stories/test_holders.py"
 _OWNERS = "tests/transports/served/test_owners.py"
+_PATHS = "tests/transports/served/test_mount_points.py"
 
 MUTANTS = (
     mutant(
@@ -56,5 +57,26 @@ MUTANTS = (
         f"{_SERVED}/owners.py",
         ("    _set_if_space(path, _PRIVILEGES, saved)\n", ""),
         f"{_OWNERS}::test_any_head_recovers_from_a_crash_at_any_point[4001-4002]",
+    ),
+    mutant(
+        "service-owners-replay-a-stale-undo",
+        "an interrupted change is undone after an older release has used the volume",
+        f"{_SERVED}/owners.py",
+        ("        self.drop_stale_steps()\n", ""),
+        f"{_OWNERS}::test_a_change_is_not_undone_after_an_older_release_has_used_the_volume",
+    ),
+    mutant(
+        "service-owners-leave-the-volume",
+        "root gives away the directory that a link in the mount point leads to",
+        f"{_SERVED}/owners.py",
+        ("        top = _open_mount(point, file_system)\n", ""),
+        f"{_PATHS}::test_only_the_volume_gets_the_owner[link]",
+    ),
+    mutant(
+        "service-parent-is-writable",
+        "a volume is mounted at a path that another account can redirect",
+        f"{_SERVED}/steps/mount.bash",
+        ("|| check_parents", "|| true"),
+        f"{_PATHS}::test_the_step_refuses_a_parent_that_others_can_modify",
     ),
 )

@@ -21,7 +21,7 @@ class Head:
         self.start = space.start
         self.directory = SettingsDirectory(path / ID)
         self._stubs = path / "stubs"
-        self.sh("mount -t tmpfs none /run; mount -t tmpfs none /srv")
+        self.sh("mount -t tmpfs none /run; mount -t tmpfs -o mode=755 none /srv")
         self.sh("mount -t tmpfs none /proc/sys/fs/inotify")  # these limits are the whole host's
 
     def configure(self, volume, device="/dev/null"):

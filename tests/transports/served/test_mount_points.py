@@ -1,10 +1,12 @@
 """Mounts volumes at directories of the user's, and inspects these directories."""
 
+import os
+
 import pytest
 from msgspec.structs import replace
 
 from tests.kernel.loops import loop_device
-from tests.requirements import require_program
+from tests.requirements import CAP_SYS_ADMIN, require_capability, require_program
 from tests.transports.served.namespace import namespace
 from tests.transports.served.step_fixtures import Head
 from tests.transports.serving_fixtures import SERVICE, Host
@@ -68,6 +70,48 @@ def test_the_step_follows_no_link(head, device, link):
     assert device not in head.sh("cat /proc/mounts")
 
 
+@pytest.mark.parametrize("change", ["chown 4001", "chmod 775", "chmod 1777"])
+def test_the_step_refuses_a_parent_that_others_can_modify(head, device, change):
+    head.sh(f"mkdir /srv/app; {change} /srv/app")
+    head.configure(at(PATH, NEW, create=True), device)
+    assert "/srv/app can be modified by an account other" in head.step("mount_start")
+    assert head.sh("ls -A /srv/app") == ""
+
+
+@pytest.mark.long
+def test_the_directory_of_dynamic_users_is_created_private(head, device):
+    head.sh("mount -t tmpfs -o mode=755 none /var/lib")
+    head.configure(at("/var/lib/private/app", NEW, create=True), device)
+    assert head.step("mount_start") == ""
+    assert head.sh("stat -c %a /var/lib/private").strip() == "700"
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        "mv /srv/app/lib /srv/app/old; ln -s /srv/other /srv/app/lib",
+        f"mount --bind /srv/other/data {PATH}",
+    ],
+    ids=["link", "mount"],
+)
+def test_only_the_volume_gets_the_owner(head, device, change):
+    head.sh("mkdir -p /srv/other/data")
+    head.configure(at(PATH, NEW, create=True, owner="db"), device)
+    stub = f"id() {{ [[ $1 != -u ]] || {{ {change}; }}; echo 4001; }}"
+    assert "the volume is not mounted there" in head.step("mount_start", stub)
+    assert head.sh("stat -c %u /srv/other/data").strip() == "0"
+
+
+@pytest.mark.long
+def test_other_mounts_below_the_volume_keep_their_owners(head, device):
+    head.configure(at(PATH, NEW, create=True, owner="db"), device)
+    assert head.step("mount_start", "id() { echo 4001; }") == ""
+    head.sh(f"cd {PATH}; mkdir /srv/host d; touch /srv/host/f f own; chown -R 4001 /srv/host own")
+    head.sh(f"cd {PATH}; mount --bind /srv/host d; mount --bind /srv/host/f f")
+    assert head.step("mount_start", "id() { echo 4002; }") == ""
+    assert head.sh(f"cd {PATH}; stat -c %u own d f").split() == ["4002", "4001", "4001"]
+
+
 @pytest.mark.parametrize("other", ["/srv/app", f"{PATH}/below"])
 def test_the_step_does_not_nest_volumes(head, tmp_path, other):
     (tmp_path / "other").mkdir()
@@ -110,7 +154,26 @@ def test_a_link_is_refused_before_the_services_stop(tmp_path):
     assert host.log == []
 
 
+@pytest.mark.parametrize(
+    ("uid", "mode", "fault"),
+    [
+        (0, 0o700, None),
+        (4001, 0o555, MountPointFault.WRITABLE),
+        (0, 0o775, MountPointFault.WRITABLE),
+        (0, 0o1777, MountPointFault.PUBLIC),
+    ],
+)
+def test_only_root_may_modify_a_parent(tmp_path, uid, mode, fault):
+    require_capability(CAP_SYS_ADMIN, "create root's directories")
+    (parent := tmp_path / "1/root/app").mkdir(parents=True)
+    os.chown(parent, uid, 0)
+    parent.chmod(mode)
+    found = mount_points.inspect(["/app", "/app/17/main"], tmp_path / "served", tmp_path)
+    assert [each.fault for each in found] == [None, fault]
+
+
 def test_inspection(tmp_path):
+    require_capability(CAP_SYS_ADMIN, "create root's directories")
     root, settings = tmp_path / "1/root", tmp_path / "served"
     for name in ("empty", "full", "drbd", "served/below"):
         (root / name).mkdir(parents=True)

@@ -211,6 +211,72 @@ def test_an_interrupted_change_of_an_older_release_is_completed(base, last):
     assert contents(top) == contents(populate(base / "expected", last, 7))
 
 
+@pytest.mark.parametrize("target", ["data", "0:7", "7"])
+def test_a_link_that_no_release_has_written_is_ignored(base, target):
+    top = populate(base / "volume", 4001, 7)
+    (top / ".vastsky-owner-x").symlink_to(target)
+    before = contents(top)
+    mount(top, 4001)
+    assert contents(top) == before
+
+
+def test_a_change_is_not_undone_after_an_older_release_has_used_the_volume(base, capsys):
+    top = populate(base / "volume", 4001, 4002)
+    mount(top, 4001)
+    apply = owners._Volume.apply
+
+    def crash_before_the_move(volume, step):
+        if "u4001" in step:
+            raise KeyboardInterrupt
+        apply(volume, step)
+
+    with patch.object(owners._Volume, "apply", crash_before_the_move), suppress(KeyboardInterrupt):
+        mount(top, 4002)
+    for link in top.glob(".vastsky-owner-*"):  # as release 0.9.0 does
+        link.unlink()
+    os.chown(top / "other", 4002, 4002)  # its administrator's repair
+    before = contents(top)
+    mount(top, 4001)
+    assert contents(top) == before
+    assert "is not undone" in capsys.readouterr().out
+
+
+def test_a_change_is_undone_although_there_was_no_inode_for_its_marker(base):
+    top = populate(base / "volume", 4001, 4002)
+    before, full = contents(top), OSError(errno.ENOSPC, "it is full")
+    with (
+        patch.object(os, "symlink", side_effect=full),
+        suppress(KeyboardInterrupt),
+        failing_at(8, KeyboardInterrupt),
+    ):
+        mount(top, 4002)
+    assert contents(top) != before
+    mount(top, 4001)
+    assert contents(top) == before
+
+
+def test_the_top_directorys_group_is_not_exchanged_with_the_owners(base):
+    top = populate(base / "volume", 4001, 4002)
+    before = contents(top)
+    os.chown(top, -1, 4002)
+    mount(top, 4001)
+    assert contents(top) == before
+
+
+@pytest.mark.parametrize(("is_new", "gid"), [(False, 4005), (True, 4001)])
+def test_only_a_group_from_another_head_follows_an_unchanged_uid(base, is_new, gid):
+    top = populate(base / "volume", 4001, 4002)
+    owners.set_owner(str(top), "db", 4001, 4005, is_new=is_new)
+    assert contents(top)["own"][:2] == (4001, gid)
+
+
+def test_a_new_owners_group_is_not_exchanged(base):
+    top = populate(base / "volume", 4001, 4002)
+    mount(top, 4001)
+    owners.set_owner(str(top), "web", 4003, 4002)
+    assert [contents(top)[each][:2] for each in ("own", "other")] == [(4003, 4001), (4002, 4002)]
+
+
 IDS = st.sampled_from([f"u{number}" for number in range(1, 7)])
 
 

@@ -280,6 +280,20 @@ def test_an_interrupted_change_of_owners_is_completed_on_any_head(head, device, 
 
 
 @pytest.mark.long
+def test_an_interrupted_change_of_owners_is_undone_without_an_owner(head, device):
+    mount = Mount(create=True, owner="db")
+    head.configure(replace(NEW, serving=replace(NEW.serving, mount=mount)), device)
+    assert head.step("mount_start", "id() { echo 4001; }") == ""
+    head.sh(f"cd {MOUNT}; mkdir a b other; chown 4001:4001 a b; chown 4002:4002 other")
+    kill = "strace -o /dev/null -e inject=chown,fchownat:signal=KILL:when=3"
+    dies = f'id() {{ echo 4002; }}; python3() {{ {kill} python3 "$@"; }}'
+    assert "cannot change" in head.step("mount_start", dies)
+    head.configure(NEW, device)
+    assert head.step("mount_stop") == head.step("mount_start") == ""
+    assert head.sh(f"cd {MOUNT}; stat -c %u a b other").split() == ["4001", "4001", "4002"]
+
+
+@pytest.mark.long
 def test_the_ids_of_a_full_file_system_are_exchanged(head, device):
     mount = Mount(create=True, owner="db")
     head.configure(replace(NEW, serving=replace(NEW.serving, mount=mount)), device)

@@ -60,7 +60,17 @@ def _remount(context: PlanningContext, volume: Volume, serving: Serving) -> Remo
         previous = volume.serving
     if previous is None or _placement(previous) == _placement(serving):
         return None
+    if _owner(serving) not in ("", _owner(previous)):
+        raise ConflictError(
+            f"the owner of volume {volume.name} cannot change together with its mount point or"
+            " options, because a failure could not be undone",
+            hint="change --owner in a separate command",
+        )
     return Remount(settings=serving.digest(), previous=previous)
+
+
+def _owner(serving: Serving) -> str:
+    return serving.mount.owner if serving.mount else ""
 
 
 def can_check_blank(context: PlanningContext) -> bool:

@@ -31,9 +31,10 @@ def service_state(context: PlanningContext, volume: Volume) -> ServiceState:
         return ServiceState.STALLED
     if report.settings != volume.serving.digest():
         return ServiceState.STARTING
-    if report.problem:  # a remount that fails is about to be undone
-        is_undone = volume.remount is not None and volume.remount.previous is not None
-        return ServiceState.STARTING if is_undone else ServiceState.FAILED
+    if volume.remount is not None and volume.remount.previous is not None:
+        return ServiceState.STARTING  # the change may yet be undone
+    if report.problem:
+        return ServiceState.FAILED
     is_creating = volume.serving.mount is not None and volume.serving.mount.create
     is_waiting = is_creating or (volume.serving.store is not None and not report.objects)
     return ServiceState.SERVING if report.ready and not is_waiting else ServiceState.STARTING

@@ -89,6 +89,8 @@ class MountPointFault(StrEnum):
     LINK = "link"
     FILE = "file"
     MOUNTED = "mounted"
+    WRITABLE = "writable"
+    PUBLIC = "public"
 
 
 _FAULT_TEXTS: Final = {
@@ -97,6 +99,14 @@ _FAULT_TEXTS: Final = {
     MountPointFault.MOUNTED: (
         "has another file system mounted",
         "unmount it, and remove it from /etc/fstab",
+    ),
+    MountPointFault.WRITABLE: (
+        "can be modified by an account other than root",
+        "let only root write to it, or use {at} as the mount point",
+    ),
+    MountPointFault.PUBLIC: (
+        "can be modified by all accounts",
+        "let only root write to it, or choose a mount point outside it",
     ),
 }
 
@@ -115,7 +125,7 @@ class MountPointState(SparseRecord):
         return f"{head} cannot mount a volume at {self.path}: {self.at} {cause}" if cause else ""
 
     def remedy(self, head: str) -> str:
-        return f"on {head}, {_FAULT_TEXTS[self.fault][1]}" if self.fault else ""
+        return f"on {head}, {_FAULT_TEXTS[self.fault][1].format(at=self.at)}" if self.fault else ""
 
 
 class ReadinessReport(SparseRecord):

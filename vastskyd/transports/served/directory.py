@@ -88,6 +88,10 @@ class SettingsDirectory:
     def has_current_steps(self) -> bool:
         return self.has("steps") and (self.path / "steps").read_bytes() == steps_script()
 
+    def has_steps_of_0_9(self) -> bool:
+        """Returns whether the steps are those of release 0.9.0 or earlier."""
+        return self.has("steps") and not self.has("owners.py")
+
     def announced_link(self) -> str:
         """Returns the interface with the floating address, or "" if that is withdrawn or fenced."""
         with suppress(FileNotFoundError):

@@ -38,14 +38,24 @@ def _mounted_paths(proc: Path) -> set[str]:
     return set()
 
 
+def _fault(status: os.stat_result, *, is_parent: bool) -> MountPointFault | None:
+    """Whoever can write to a parent can replace the rest of the path with a link. The sticky bit
+    does not prevent that for an entry that is missing or theirs. An ACL shows in the group bits."""
+    if not stat.S_ISDIR(status.st_mode):
+        return MountPointFault.LINK if stat.S_ISLNK(status.st_mode) else MountPointFault.FILE
+    if is_parent and status.st_mode & stat.S_IWOTH:
+        return MountPointFault.PUBLIC
+    if is_parent and (status.st_uid != 0 or status.st_mode & stat.S_IWGRP):
+        return MountPointFault.WRITABLE
+    return None
+
+
 def _state(path: str, root: Path, mounted: set[str]) -> MountPointState:
     if path in mounted:
         return MountPointState(path=path, fault=MountPointFault.MOUNTED, at=path)
     with suppress(OSError):  # a missing directory is created
         for part in (*reversed(PurePath(path).parents[:-1]), PurePath(path)):
-            mode = os.lstat(f"{root}{part}").st_mode
-            if not stat.S_ISDIR(mode):
-                fault = MountPointFault.LINK if stat.S_ISLNK(mode) else MountPointFault.FILE
+            if fault := _fault(os.lstat(f"{root}{part}"), is_parent=str(part) != path):
                 return MountPointState(path=path, fault=fault, at=str(part))
         with os.scandir(f"{root}{path}") as entries:
             return MountPointState(path=path, has_files=any(entries))

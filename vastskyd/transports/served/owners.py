@@ -4,7 +4,8 @@ A copy of this file runs as a program, so it imports only the standard library.
 
 No two IDs are ever merged. A change consists of steps that each move files only to unused IDs, so
 each can be undone from any point. An attribute of the top directory lists the steps that have
-begun, and any head undoes them before it plans its own. IDs are written as "u1000" or "g1000".
+begun, and any head undoes them before it plans its own, unless an older release has used the volume
+meanwhile. IDs are written as "u1000" or "g1000".
 """
 
 import contextlib
@@ -12,6 +13,7 @@ import errno
 import itertools
 import json
 import os
+import re
 import resource
 import stat
 import struct
@@ -33,6 +35,9 @@ _ACL_HEADER_BYTES, _ACL_ENTRY, _ACL_KINDS = 4, struct.Struct("<HHI"), {0x02: "u"
 _NO_SPACE = (errno.ENOSPC, errno.EDQUOT)
 # Up to release 0.9.0, a link of root's with this name and "UID:GID" marks an interrupted change.
 _LINK = ".vastsky-owner-"
+_LINK_TARGET = re.compile(r"[1-9][0-9]*:[0-9]+")
+# Exists while steps have begun. Those releases ignore its target, and remove it with their links.
+_MARKER = f"{_LINK}begun"
 # systemd's UIDS-GIDS.md assigns this range to nothing.
 _FIRST_SPARE_ID = 2_000_000_000
 
@@ -67,11 +72,34 @@ def _spare(kind: str, used: set[str]) -> str:
     return next(each for each in candidates if each not in used)
 
 
+def _read(path: str) -> str:
+    with open(path, "rb") as file:  # clients would wait for the import of pathlib
+        return os.fsdecode(file.read())
+
+
+def _mount_id(file: int) -> str:
+    return _read(f"/proc/self/fdinfo/{file}").partition("mnt_id:")[2].split()[0]
+
+
+def _open_mount(point: str, file_system: str) -> str:
+    """Returns a path in /proc that always leads to the top directory of the mount at `point`.
+    Raises OSError unless that mount has this "NUMBER TYPE"."""
+    top = os.open(point, os.O_PATH | os.O_DIRECTORY | os.O_NOFOLLOW)
+    path, own_id = f"/proc/self/fd/{top}", _mount_id(top)
+    for row in (line.split(" ") for line in _read("/proc/self/mountinfo").split("\n")):
+        is_top = row[0] == own_id and row[4] == os.readlink(path) == point
+        if is_top and f"{row[2]} {row[row.index('-') + 1]}" == file_system:
+            return path
+    os.close(top)
+    raise OSError(errno.EXDEV, "the volume is not mounted there", point)
+
+
 def _files(top: str) -> Iterator[str]:
     """Yields a path in /proc for each file, and for a directory after its contents. No link is
-    followed, even if it replaces a directory meanwhile."""
+    followed, even if it replaces a directory meanwhile, and no other mount is entered."""
     stack = [(os.open(top, os.O_PATH), iter(os.listdir(top)))]
     try:
+        device, mount = os.fstat(stack[0][0]).st_dev, _mount_id(stack[0][0])
         while stack:
             opened, names = stack[-1]
             if (name := next(names, None)) is None:
@@ -80,7 +108,12 @@ def _files(top: str) -> Iterator[str]:
                 continue
             with contextlib.suppress(FileNotFoundError):
                 file = os.open(name, os.O_PATH | os.O_NOFOLLOW, dir_fd=opened)
-                is_directory = stat.S_ISDIR(os.fstat(file).st_mode)
+                status = os.fstat(file)
+                is_directory = stat.S_ISDIR(status.st_mode)
+                # Reading the ID is slow, and a file on the same device is the volume's anyway.
+                if (is_directory or status.st_dev != device) and _mount_id(file) != mount:
+                    os.close(file)
+                    continue
                 inside = os.listdir(f"/proc/self/fd/{file}") if is_directory else []
                 stack.append((file, iter(inside)))
     finally:
@@ -158,12 +191,16 @@ def _remove(path: str, name: str) -> None:
         os.removexattr(path, name)
 
 
+def _is_roots_link(path: str) -> bool:
+    return os.path.islink(path) and os.lstat(path).st_uid == 0
+
+
 class _Volume:
     """`record` has the owner's `name` and `ids` at the last mount, the `displaced` IDs, and the
-    steps that have `begun`."""
+    steps that have `begun`. These are `unmarked` if there was no space for _MARKER."""
 
     def __init__(self, top: str) -> None:
-        self.top = top
+        self.top, self.marker = top, f"{top}/{_MARKER}"
         stored = os.getxattr(top, _RECORD) if _RECORD in os.listxattr(top) else b"{}"
         self.record: dict[str, Any] = json.loads(stored)
 
@@ -196,18 +233,44 @@ class _Volume:
 
     def links(self) -> list[str]:
         paths = (f"{self.top}/{name}" for name in os.listdir(self.top) if name.startswith(_LINK))
-        return [path for path in paths if os.path.islink(path) and os.lstat(path).st_uid == 0]
+        links = filter(_is_roots_link, paths)
+        return [path for path in links if _LINK_TARGET.fullmatch(os.readlink(path))]
+
+    def mark(self) -> bool:
+        """Returns False if the marker cannot be created."""
+        with contextlib.suppress(OSError):
+            os.symlink("begun", self.marker)
+        self.flush()
+        return _is_roots_link(self.marker)
+
+    def unmark(self) -> None:
+        if _is_roots_link(self.marker):
+            os.unlink(self.marker)
+            self.flush()
 
     def remove_links(self) -> None:
         for path in self.links():
             os.unlink(path)
             self.flush()
 
+    def drop_stale_steps(self) -> None:
+        """Once a service has run, the undo could give the files of two accounts the same ID."""
+        begun = self.record.get("begun")
+        if begun and not (self.record.get("unmarked") or _is_roots_link(self.marker)):
+            moves = ", ".join(f"{old} to {new}" for step in begun for old, new in step.items())
+            sys.stdout.write(
+                f"an interrupted change of owners ({moves}) is not undone, because the volume has"
+                " been used since; check the owners of its files, as with `find -nouser`\n"
+            )
+            self.save(begun=[])
+
     def undo(self) -> None:
+        self.drop_stale_steps()
         while begun := self.record.get("begun"):
             self.apply({new: old for old, new in begun[-1].items()})
             self.remove_links()
             self.save(begun=begun[:-1])
+        self.unmark()
 
     def undo_older_release(self) -> None:
         """Such a change has given some of the top directory's files the IDs in a link."""
@@ -220,6 +283,7 @@ class _Volume:
     def change(self, steps: list[Step], wanted: tuple[str, str]) -> None:
         vacate, moves, _ = steps
         begun: list[Step] = []
+        self.record["unmarked"] = not self.mark()
         for step in filter(None, steps):
             begun = [*begun, step]
             # A full volume must still be served, but an exchange is too risky without a record.
@@ -234,7 +298,7 @@ class _Volume:
             self.apply(step)
             self.remove_links()
 
-    def give_to(self, name: str, wanted: tuple[str, str]) -> None:
+    def give_to(self, name: str, wanted: tuple[str, str], *, is_new: bool) -> None:
         present = _ids(self.top)
         # An administrator or an older release may have changed the owner since it was recorded.
         is_recorded = "ids" in self.record and present[0] in ("u0", self.record["ids"][0])
@@ -245,8 +309,12 @@ class _Volume:
         moves = {old: new for old, new in pairs if old != new and "g0" not in (old, new)}
         used = _used_ids(self.top) if moves else set()
         moves = {old: new for old, new in moves.items() if old in used}
-        is_other_account = self.record.get("name", name) != name and former[0] != wanted[0]
-        if moves and not (is_other_account and wanted[0] in used):
+        is_new = self.record.get("name", name) != name or (is_new and not is_recorded)
+        if is_new or (former[0] == wanted[0] and not is_recorded):
+            # Nothing shows that these IDs are another head's, so none is exchanged.
+            keeps_files = is_new and wanted[0] in used
+            moves = {old: new for old, new in moves.items() if not (keeps_files or new in used)}
+        if moves:
             steps, displaced = plan(moves, used, displaced)
             self.change(steps, wanted)
             for new in steps[0]:
@@ -258,29 +326,39 @@ class _Volume:
         if not self.save(name=name, ids=list(wanted), displaced=displaced, begun=[]):
             _remove(self.top, _RECORD)
             self.flush()
+        self.unmark()
 
 
-def set_owner(top: str, name: str, uid: int, gid: int) -> None:
-    """Raises OSError after it has undone as much as it can."""
+def set_owner(top: str, name: str, uid: int, gid: int, *, is_new: bool = False) -> None:
+    """Raises OSError after it has undone as much as it can. `is_new` means that this head has just
+    served the volume with another owner, or with none."""
     volume = _Volume(top)
     volume.undo()
     volume.undo_older_release()
     try:
-        volume.give_to(name, (f"u{uid}", f"g{gid}"))
+        volume.give_to(name, (f"u{uid}", f"g{gid}"), is_new=is_new)
     except OSError:
         with contextlib.suppress(OSError):
             volume.undo()
         raise
 
 
-def main(top: str, name: str, uid: str, gid: str) -> int:
-    """Returns the number of an error as the exit status."""
+def main(point: str, file_system: str, *owner: str) -> int:
+    """`owner` is NAME UID GID [new]. Without it, an interrupted change is only undone. Returns the
+    number of an error as the exit status."""
     _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))  # one for each level
+    top = point
     try:
-        set_owner(top, name, int(uid), int(gid))
+        top = _open_mount(point, file_system)
+        if owner:
+            name, uid, gid, *flags = owner
+            set_owner(top, name, int(uid), int(gid), is_new="new" in flags)
+        else:
+            _Volume(top).undo()
     except OSError as error:
-        sys.stdout.write(f"{error.filename or top}: {error.strerror}\n")
+        path = f"{error.filename or top}/".replace(f"{top}/", f"{point}/", 1).rstrip("/")
+        sys.stdout.write(f"{path}: {error.strerror}\n")
         return error.errno or 1
     return 0
 

@@ -91,6 +91,10 @@ def needs_remount(old: ServedVolume, new: ServedVolume) -> bool:
     )
 
 
+def changes_owner(old: ServedVolume, new: ServedVolume) -> bool:
+    return (old.serving.mount or Mount()).owner != (new.serving.mount or Mount()).owner
+
+
 def checks_blank(volume: ServedVolume) -> bool:
     return (volume.serving.mount or Mount()).if_blank
 

@@ -1,6 +1,7 @@
 """Starts, stops and inspects units with systemctl."""
 
 import asyncio
+import re
 from collections.abc import Sequence
 
 import msgspec
@@ -14,7 +15,10 @@ _JOB_TIMEOUT_S = 900.0
 _QUERY_TIMEOUT_S = 60.0
 _INSIDE_S = 15
 _INSIDE_MAX_BYTES = 32 << 20  # smbstatus prints more than 1 kB for each open file
-_PROPERTIES = "LoadState,ActiveState,SubState,Result,MainPID,NRestarts,ControlGroup,TasksCurrent"
+_PROPERTIES = (
+    "LoadState,ActiveState,SubState,Result,MainPID,NRestarts,ControlGroup,TasksCurrent,"
+    "Type,ConditionResult,ConditionTimestampMonotonic"
+)
 
 
 class UnitState(msgspec.Struct, frozen=True):
@@ -31,6 +35,10 @@ class UnitState(msgspec.Struct, frozen=True):
     """Whether its `ExecStopPost=` runs."""
     result: str = ""
     """How it has failed, such as `watchdog`. systemd forgets this when it starts the unit again."""
+    skipped: bool = False
+    """Whether a condition was not met at its last start."""
+    oneshot: bool = False
+    """Set only if it was skipped."""
 
 
 class Systemd:
@@ -77,6 +85,12 @@ class Systemd:
         done = await subprocesses.run(words, _QUERY_TIMEOUT_S, output_max_bytes=_INSIDE_MAX_BYTES)
         return done.output
 
+    async def unmet_conditions(self, unit: str) -> list[str]:
+        """Only `status` prints them (print_status_info in src/systemctl/systemctl-show.c)."""
+        command = ("systemctl", "status", "--lines=0", "--full", "--", unit)
+        done = await subprocesses.run(command, _QUERY_TIMEOUT_S, ok=(0, 3, 4))  # 3: inactive
+        return re.findall(r"(Condition\w+=.*) was not met", done.output)
+
     async def states(self, units: Sequence[str]) -> dict[str, UnitState]:
         shown = await self.show(units, _PROPERTIES)
         return {unit: unit_state(text) for unit, text in shown.items()}
@@ -116,6 +130,9 @@ def unit_state(shown: str) -> UnitState:
         return msgspec.structs.replace(ended, failure=f"has failed ({result})")
     if values.get("SubState", "").startswith("auto-restart"):
         return msgspec.structs.replace(ended, failure=f"is restarting ({result})")
+    is_checked = values.get("ConditionTimestampMonotonic", "0") != "0"
+    if state == "inactive" and is_checked and values.get("ConditionResult") == "no":
+        return msgspec.structs.replace(ended, skipped=True, oneshot=values.get("Type") == "oneshot")
     starting = state in ("activating", "deactivating")
     cleaning_up = values.get("SubState") == "stop-post"
     return msgspec.structs.replace(ended, starting=starting, cleaning_up=cleaning_up)

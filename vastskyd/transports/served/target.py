@@ -33,6 +33,7 @@ from vastskyd.transports.served import (
     objects,
     plan,
     progress,
+    skipped_units,
     smb_domain,
     smb_sessions,
     sockets,
@@ -100,6 +101,7 @@ class ServedVolumes:
         if applied.volume.serving.address and directory.has("announced"):
             self._announcement(applied.volume).send()
         states = await self._polled.states(plan.units(applied.volume))
+        states = skipped_units.excuse(applied.volume.serving.units, states)
         mount = states.get(plan.unit("mount", volume))
         mounted = mount is not None and mount.running and directory.has("mounted")
         if self._has_lost_link(applied.volume, states):
@@ -265,7 +267,9 @@ class ServedVolumes:
         if directory.has("fenced"):
             raise DeviceError("this head was fenced while it served the volume")
         files = plan.files(volume, str(directory.path))
-        old = await self._stop_outdated(directory.applied(), volume)
+        if (old := directory.applied()) and plan.changes_owner(old.volume, volume):
+            files["new-owner"] = ""  # for owners.py, if the volume has no record of its owner
+        old = await self._stop_outdated(old, volume)
         directory.clear_problem()
         directory.save(Applied(volume, complete=False), files)
         self._objects(volume.volume).save(volume)
@@ -293,6 +297,8 @@ class ServedVolumes:
                     raise
                 raise CommonFaultError(error.message) from error
         states = await self.systemd.states(plan.units(volume) if volume.serving.units else ())
+        await skipped_units.check(volume.serving.units, states, self.systemd)
+        states = skipped_units.excuse(volume.serving.units, states)
         return await idle_units.problem(volume, states, self.systemd, self.proc)
 
     def _needs_remount(self, old: ServedVolume, new: ServedVolume) -> bool:
@@ -325,6 +331,8 @@ class ServedVolumes:
 
     async def _stop_units(self, units: Sequence[str], volume: ServedVolume) -> None:
         users = [each for each in units if each in volume.serving.units]
+        if self._directory(volume.volume).has_steps_of_0_9():
+            users = []  # their drop-ins would not start the sockets again
         await self.systemd.job("stop", (*units, *await sockets.of_units(users, self.systemd)))
 
     async def _unmount_or_resume(self, old: ServedVolume, new: ServedVolume) -> None:

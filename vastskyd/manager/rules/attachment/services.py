@@ -41,7 +41,8 @@ def settle_remounts(context: PlanningContext) -> None:
         is_void = serving is None or serving.digest() != remount.settings
         has_failed = state is ServiceState.FAILED
         is_final = has_failed and (report.idle or _is_taken(context, volume, remount.previous))
-        if is_void or is_final or state is ServiceState.SERVING:
+        # A unit of Type=simple is active before its program can fail, so a poll must confirm it.
+        if is_void or is_final or (state is ServiceState.SERVING and not report.starting):
             context.records.update(volume, remount=None)
         elif has_failed:
             _undo(context, volume, remount.previous, report.problem)

@@ -51,17 +51,23 @@ is_in_use() {
     return 1
 }
 
-# A share's durability needs `dirsync`, which a second mount cannot add to the superblock.
+# A second mount cannot add options to the superblock. A share's durability needs `dirsync`.
 check_shared_superblock() {
-    [[ -n $SMB_GROUP ]] || return 0
-    mkdir -p "$MOUNT"
+    local option needed=()
+    for option in dirsync lazytime usrquota grpquota prjquota; do
+        [[ ,$MOUNT_OPTIONS, != *,$option,* ]] || needed+=("$option")
+    done
+    ((${#needed[@]})) || return 0
+    create_mount_point
     : >"$SETTINGS/mounted"
     must "mount the file system" mount -t "$TYPE" -o "$MOUNT_OPTIONS" "$DEVICE" "$MOUNT"
     is_mounted "$MOUNT"
     local options=${BASH_REMATCH[2]}
     must "unmount $MOUNT" unmount
-    [[ ,$options, == *,dirsync,* ]] || fail "the volume is mounted elsewhere without the options" \
-        "of a share; \`findmnt /dev/vastsky/$NAME\` lists the mounts to remove"
+    for option in "${needed[@]}"; do
+        [[ ,$options, == *,$option,* ]] || fail "the volume is mounted elsewhere without the option" \
+            "$option; \`findmnt /dev/vastsky/$NAME\` lists the mounts to remove"
+    done
 }
 
 # This can take hours, during which programs can write behind it. A retry begins where it failed.

@@ -1,6 +1,6 @@
 # Mounts and unmounts the volume.
 
-# `mounted` exists while the mount point is ours.
+# `mounted` exists while the mount point is ours. After the mount, it identifies the file system.
 mount_start() {
     if ! is_mounted "$MOUNT"; then
         # DEVICE may have been removed, and its number given to another volume.
@@ -10,17 +10,33 @@ mount_start() {
         check_mount_point # again, because a check of the file system can take hours
         [[ $TYPE != ext? ]] || check_quotas
         [[ -z $SMB_GROUP ]] || tune_for_share
-        # smbd's sandbox needs the directory of the versions even while there are none.
-        must "create the mount point" mkdir -p "$MOUNT" ${SMB_GROUP:+"$VERSIONS"}
+        create_mount_point
         : >"$SETTINGS/mounted"
         must "mount the file system" mount -t "$TYPE" -o "$MOUNT_OPTIONS" "$DEVICE" "$MOUNT"
     fi
-    [[ -e $SETTINGS/mounted ]] || fail "another file system is mounted at $MOUNT"
+    claim_mount
     [[ -z $ADOPTED_PART ]] || check_part
-    [[ -z $OWNER ]] || set_owner
+    set_owner
     [[ -z $SMB_GROUP ]] || prepare_share
     prepare_record
     bind_units
+}
+
+create_mount_point() {
+    # systemd refuses DynamicUser= if others can enter this directory.
+    if [[ $MOUNT =~ ^/var/(lib|cache|log)/private/ && ! -d ${BASH_REMATCH[0]} ]]; then
+        must "create the mount point" mkdir -m 700 "${BASH_REMATCH[0]}"
+    fi
+    # smbd's sandbox needs the directory of the versions even while there are none.
+    must "create the mount point" mkdir -p "$MOUNT" ${SMB_GROUP:+"$VERSIONS"}
+}
+
+claim_mount() {
+    local mounts own top
+    [[ -e $SETTINGS/mounted ]] || fail "another file system is mounted at $MOUNT"
+    read_mounts
+    [[ -s $SETTINGS/mounted ]] || printf %s "$top" >"$SETTINGS/mounted"
+    [[ $top == "$(<"$SETTINGS/mounted")" ]] || fail "another file system is mounted at $MOUNT"
 }
 
 # mount(8) would follow a link to a directory that the head does not permit.
@@ -40,6 +56,19 @@ check_mount_point() {
         [[ ! -L $path ]] || fail "the path $path contains a symbolic link; replace it with $remedy"
         path=${path%/*}
     done
+    [[ -z $KEEPS_MOUNT_POINT ]] || check_parents
+}
+
+# Whoever can write to a parent can replace the rest of the path with a link: see mount_points.py.
+check_parents() {
+    local path=$MOUNT parents=() found
+    while path=${path%/*} && [[ -n $path ]]; do
+        [[ ! -e $path ]] || parents=("$path" "${parents[@]}")
+    done
+    ((${#parents[@]})) || return 0
+    found=$(find "${parents[@]}" -maxdepth 0 \( ! -uid 0 -o -perm /022 \) -print -quit)
+    [[ -z $found ]] || fail "$found can be modified by an account other than root; let only root" \
+        "write to it, or choose a mount point that is not below it"
 }
 
 # Without its quota files, ext4 accepts `usrquota` and `grpquota`, but enforces nothing.
@@ -93,12 +122,20 @@ mount_stop() {
     # A snapshot keeps the mount busy for a moment.
     local pause_s
     for pause_s in 0.2 0.8 2; do
-        ! is_mounted "$MOUNT" || unmount 2>/dev/null || sleep "$pause_s"
+        has_own_mount || break
+        unmount 2>/dev/null || sleep "$pause_s"
     done
-    ! is_mounted "$MOUNT" || must "unmount $MOUNT" unmount
+    ! has_own_mount || must "unmount $MOUNT" unmount
     UNITS='' bind_units
     [[ -n $KEEPS_MOUNT_POINT ]] || rmdir "$MOUNT" ${SMB_GROUP:+"$VERSIONS"} || true
     rm "$SETTINGS/mounted"
+}
+
+has_own_mount() {
+    local mounts own top
+    is_mounted "$MOUNT" || return 1
+    read_mounts
+    [[ -n $own ]]
 }
 
 # A fenced volume's mount point must be free for the next attachment, whoever still uses it.

@@ -6,23 +6,43 @@ bind_units() {
     for path in /run/systemd/system/*.d/"$DROP_IN"; do
         unit=${path#/run/systemd/system/}
         [[ " $UNITS " != *" ${unit%.d/*} "* ]] || continue
-        : >"$changed"
-        rm "$path"
-        rmdir --ignore-fail-on-non-empty "${path%/*}"
+        remove_drop_in "$path"
     done
     for unit in $UNITS; do
         path=/run/systemd/system/$unit.d/$DROP_IN
         text=$(drop_in "$unit" "$previous")
         previous=$unit
-        [[ ! -f $path || $(<"$path") != "$text" ]] || continue
         [[ -f $path ]] || stop_unbound "$unit"
-        : >"$changed"
-        mkdir -p "${path%/*}"
-        printf '%s\n' "$text" >"$path"
+        write_drop_in "$path" "$text"
     done
+    keep_units_loaded
     [[ -e $changed ]] || return 0
     must "reload systemd's configuration" systemctl daemon-reload
     rm "$changed"
+}
+
+# systemd unloads an inactive unit to which no other refers, and forgets that it has skipped it.
+keep_units_loaded() {
+    local path=/run/systemd/system/vastsky-mount@$ID.service.d/50-units.conf
+    if [[ -n $UNITS ]]; then
+        write_drop_in "$path" $'[Unit]\n'"Before=$UNITS"
+    elif [[ -f $path ]]; then
+        remove_drop_in "$path"
+    fi
+}
+
+# write_drop_in PATH TEXT. This and remove_drop_in create the caller's file `changed`.
+write_drop_in() {
+    [[ ! -f $1 || $(<"$1") != "$2" ]] || return 0
+    : >"$changed"
+    mkdir -p "${1%/*}"
+    printf '%s\n' "$2" >"$1"
+}
+
+remove_drop_in() {
+    : >"$changed"
+    rm "$1"
+    rmdir --ignore-fail-on-non-empty "${1%/*}"
 }
 
 # A timer or a package's script may have started the unit since vastskyd stopped it, for example
