@@ -1,6 +1,7 @@
 """Runs the network steps of served volumes beside the addresses, routes and limits of a head."""
 
 import asyncio
+import re
 import sys
 
 import pytest
@@ -31,6 +32,13 @@ from vastskyd.kernel.networks import interfaces
 from vastskyd.transports.served.host_state import address_problem, without_others
 own = without_others(ISCSI, interfaces(), sys.argv[1:])
 print(address_problem(ISCSI, own, Path("/proc")), end="")
+"""
+CONNECT = """
+import socket, subprocess, sys
+family = socket.AF_INET6 if ":" in sys.argv[1] else socket.AF_INET
+with socket.create_server((sys.argv[1], 3260), family=family):
+    client = ("timeout", "20", "bash", "-c", f": </dev/tcp/{sys.argv[1]}/3260")
+    print(subprocess.run(("ip", "netns", "exec", "client", *client)).returncode, end="")
 """
 
 
@@ -71,7 +79,8 @@ def start(head, volume, address, stubs=""):
 
 def start_like_0_9_0(head, volume, address):
     start(head, volume, address)
-    head.sh(f"ip address flush to {ip_of(address)}")
+    assert head.step("address_stop") == ""
+    (head.directory.path / "announced").write_text("lan\n")
     add(head, address, "preferred_lft 0" * (":" in address))
 
 
@@ -96,6 +105,82 @@ def test_a_floating_address_does_not_succeed_the_heads_own(head, pattern):
     assert head.step("address_stop") == ""
     assert head.sh(f"ip address show to {ip_of(pattern.format(10))}") == ""
     assert source(head, remote) == ip_of(own)
+
+
+def routes(head):
+    """Omits the link-local ones, which appear after a delay."""
+    found = head.sh("ip route show table all").splitlines()
+    return [each for each in found if "192.0.2." in each or "2001:db8:" in each]
+
+
+@BOTH_FAMILIES
+def test_the_heads_own_clients_connect_from_the_same_address_as_with_0_9_0(head, pattern):
+    floating = pattern.format(10)
+    add(head, pattern.format(1))
+    add(head, floating, "preferred_lft 0" * (pattern == IPV6))
+    before = source(head, floating)
+    assert before == ("192.0.2.1" if pattern == IPV4 else ip_of(floating))
+    head.sh(f"ip address delete {floating} dev lan")
+    start(head, ON_HOST, floating)
+    assert source(head, floating) == before
+
+
+@pytest.mark.parametrize(
+    ("pattern", "volume", "change"),
+    [
+        (IPV4, ISCSI, ""),
+        (IPV4, ON_HOST, ""),
+        (IPV4, ISCSI, "ip address delete 192.0.2.10/32 dev lan"),
+        (IPV6, ON_HOST, ""),
+    ],
+    ids=["export", "service", "address-removed", "ipv6"],
+)
+def test_no_route_outlives_a_floating_address(head, pattern, volume, change):
+    add(head, pattern.format(1))
+    start(head, volume, pattern.format(10))
+    head.sh(change or ":")
+    assert head.step("address_stop") == ""
+    assert not [each for each in routes(head) if ip_of(pattern.format(10)) in each]
+    assert not [each for each in routes(head) if re.search(r"metric \d{10}", each)]
+
+
+def test_no_connection_is_accepted_while_the_clients_are_reset(head, tmp_path):
+    add(head, IPV4.format(1))
+    start(head, ON_HOST, IPV4.format(10))
+    stubs = f"ss() {{ ip route show table local 192.0.2.10 >{tmp_path}/routes; }}"
+    assert head.step("address_stop", stubs) == ""
+    assert (tmp_path / "routes").read_text() == ""
+
+
+def test_an_address_whose_local_route_remains_is_not_withdrawn(head):
+    add(head, IPV4.format(1))
+    start(head, ISCSI, IPV4.format(10))
+    stubs = 'ip() { [[ $* != "route delete"* ]] && command ip "$@"; }'
+    assert "cannot remove the local route" in head.step("address_stop", stubs)
+    assert head.directory.has("announced")
+
+
+@BOTH_FAMILIES
+def test_clients_are_answered_after_the_head_has_lost_its_own_address(head, pattern):
+    own, client = pattern.format(1), ip_of(pattern.format(50))
+    head.sh("ip netns add client; ip link set other netns client")
+    head.sh(f"ip -n client address add {pattern.format(50)} dev other {'nodad' * (':' in own)}")
+    head.sh("ip -n client link set other up; ip link show lan; ip -n client link show other")
+    add(head, own)
+    start(head, ISCSI, pattern.format(10))
+    start(head, replace(ISCSI, volume=OTHER_ID), pattern.format(11))
+    assert head.step("address_stop") == "", "each volume has its own route"
+    assert source(head, client) == ip_of(own)
+    head.sh(f"ip address delete {own} dev lan")
+    assert python(head, CONNECT, ip_of(pattern.format(10))) == "0"
+    add(head, own)
+    assert source(head, client) == ip_of(own)
+
+
+def test_a_network_that_the_main_table_lacks_gets_no_route(head):
+    add(head, IPV4.format(1), "noprefixroute")
+    start(head, ISCSI, IPV4.format(10))
+    assert head.sh("ip route show") == ""
 
 
 @pytest.mark.long

@@ -85,6 +85,7 @@ address_start() {
         local address=("${ADDRESS%/*}/32")
         [[ $ADDRESS != *:* ]] || address=("${ADDRESS%/*}/128" nodad noprefixroute preferred_lft 0)
         must "add the address" ip address replace "${address[@]}" dev "$INTERFACE" metric "$FLOATING_METRIC"
+        add_routes
         return
     fi
     local gateway=${GATEWAY:-$(host_gateway)} nodad='' everywhere=0.0.0.0/0
@@ -102,6 +103,36 @@ neighbour replace ${ADDRESS%/*} lladdr $SERVICE_MAC dev $HOST_LINK
 route replace ${ADDRESS%/*} dev $HOST_LINK src $HOST_ADDRESS
 END
     in_namespace "add the route to the head" <<<"route replace $HOST_ADDRESS dev host"
+}
+
+# Each volume has its own route to the network, which loses against any other.
+fallback_metric() { FALLBACK_METRIC=$((FLOATING_METRIC + 16#${ID: -6})); }
+
+# Restores two effects of the network's prefix length. The address works without them.
+add_routes() {
+    local ip=${ADDRESS%/*} family=-6 source=()
+    if [[ $ip != *:* ]]; then
+        family=-4 source=(src "$ip")
+        # Access rules name the hosts, so the head's own clients must connect from its own address.
+        # The kernel's route stays behind this one, which disappears with that address.
+        ip route prepend table local local "$ip" dev "$INTERFACE" proto static src "$HOST_ADDRESS" || true
+    fi
+    # Keeps the clients answered if the head loses its own address, as when a DHCP lease expires. With
+    # policy routing, the main table may lack the network, and the route would take effect at once.
+    [[ -n $(ip "$family" route show exact "$NETWORK" dev "$INTERFACE") ]] || return 0
+    fallback_metric
+    ip route replace "$NETWORK" dev "$INTERFACE" "${source[@]}" metric "$FALLBACK_METRIC" || true
+}
+
+# The local route would outlive the address, and a head with that route still answers for it.
+remove_routes() {
+    fallback_metric
+    ip route delete "$NETWORK" metric "$FALLBACK_METRIC" 2>/dev/null || true
+    [[ $ADDRESS == *:* ]] || ip route delete table local local "${ADDRESS%/*}" proto static 2>/dev/null || true
+}
+
+has_local_route() {
+    [[ $ADDRESS != *:* && -n $(ip route show table local exact "${ADDRESS%/*}" proto static 2>/dev/null) ]]
 }
 
 # Prints the first default gateway in the address's network. A route can have several, and the filter
@@ -127,11 +158,13 @@ address_stop() {
     [[ -e $SETTINGS/announced ]] || return 0
     if [[ -z $IN_NAMESPACE ]]; then
         local interface present
+        remove_routes
         reset_clients
         while read -r _ interface _ present _; do
             must "remove the address" ip address delete "$present" dev "$interface"
         done < <(ip -oneline address show to "${ADDRESS%/*}")
         end_forwarding || echo "cannot end the forwarded connections of $ADDRESS"
+        ! has_local_route || fail "cannot remove the local route of ${ADDRESS%/*}"
     elif [[ -e /run/netns/$NAMESPACE ]]; then
         wait_for_own_mounts
         # The ipvlan link is deleted with its parent, for example when a bond is restarted.
