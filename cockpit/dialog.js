@@ -12,6 +12,8 @@ const DEBOUNCE_MS = 300;
 const RECHECK_MS = 2000;
 // The minimum pause after a check, as a multiple of its duration.
 const RECHECK_BACKOFF = 5;
+// The methods that can give a volume a floating address.
+const WITH_ADDRESS = ["Serve", "ServeMount", "CreateShare", "Share", "SetShare", "CreateStore", "SetStore"];
 
 /** Opens a dialog. `spec` has the following; functions get the current values of the fields.
  *   title, button      texts
@@ -110,7 +112,7 @@ class Dialog {
             if (spec.check)
                 checked.content = await spec.check(values);
             else if (this.isValid())
-                await dryRun(spec.request(values));
+                await dryRun(addressCheck(spec, values) ?? spec.request(values));
         } catch (error) {
             Object.assign(checked, { error, isRefused: isRefusal(error) });
         }
@@ -136,6 +138,7 @@ class Dialog {
         Object.assign(this, { busy: true, submitError: null });
         this.render();
         try {
+            await checkAddress(spec, values); // the live check may not have finished
             this.result = await (spec.submit
                 ? spec.submit(values, this.key)
                 : execute(spec.request(values), this.key, spec.success(values), () => spec.onDone?.(values)));
@@ -176,7 +179,7 @@ class Dialog {
             (spec.fields?.(values) ?? []).filter(Boolean)
                 .map(each => field(each, { ...values, ...this.typed }, this.change.bind(this))),
             h("div", { role: "status", class: "checked", key: "checked" }, !error && this.checked.content),
-            error && errorBox(error, changed => this.change(changed)),
+            error && errorBox(error, values, changed => this.change(changed)),
             spec.command && h("div", { class: "command", key: "command" },
                 h("span", null, _("Equivalent command:")), " ", code(commandLine(spec.command(values)))),
             h("div", { class: "buttons", key: "buttons" },
@@ -196,9 +199,27 @@ class Dialog {
     }
 }
 
-function errorBox(error, change) {
+/** Returns the request with a check of its floating address, unless the user has accepted that. */
+function addressCheck(spec, values) {
+    const request = values.address && values.address !== values.accepted_address && spec.request?.(values);
+    return request && WITH_ADDRESS.includes(request.member)
+        ? { ...request, options: { ...request.options, check_address: true } }
+        : null;
+}
+
+/** Throws only if another machine answers for the address. */
+async function checkAddress(spec, values) {
+    const request = addressCheck(spec, values);
+    const error = request && await dryRun(request).catch(each => each);
+    if (error?.code === "AddressInUse")
+        throw error;
+}
+
+function errorBox(error, values, change) {
     return h("div", { class: "error", role: "alert", tabindex: "-1", key: "error" }, icon("bad"),
-        h("div", null, error.code === "NoSpace" ? noSpace(error, change) : errorText(error)));
+        h("div", null, error.code === "NoSpace" ? noSpace(error, change) : errorText(error),
+            error.code === "AddressInUse" && h("p", { class: "actions" },
+                button(_("Use it anyway"), () => change({ accepted_address: values.address })))));
 }
 
 /** The error may have a `summary`, and a `fix` with a `label` and the `values` that would fit. */

@@ -20,7 +20,8 @@ const send = ({ object, member, signature, values, options }, extra) =>
 export const affectsAll = error => /^(Denied|Absent|Unreachable)/.test(error.code);
 
 /** The request itself is the cause, and not the connection or the user's rights. */
-export const isRefusal = error => ["Invalid", "NotFound", "Exists", "Busy", "Conflict", "NoSpace"].includes(error?.code);
+export const isRefusal = error =>
+    ["Invalid", "NotFound", "Exists", "Busy", "Conflict", "NoSpace", "AddressInUse"].includes(error?.code);
 
 /** Throws the error that vastskyd would reply with. Changes nothing. */
 export async function dryRun(request) {

@@ -563,7 +563,7 @@ def test_the_hint_of_a_failed_job_is_printed(run: Run, cluster: FakeCluster) -> 
 
 CODES = {
     "Invalid": 2, "NotFound": 3, "Exists": 4, "Busy": 4, "Conflict": 4, "Unreachable": 5,
-    "Denied": 6, "DeniedCanObtain": 6, "DeniedDismissed": 6, "NoSpace": 7,
+    "Denied": 6, "DeniedCanObtain": 6, "DeniedDismissed": 6, "NoSpace": 7, "AddressInUse": 4,
     "Device": 1, "Damaged": 1, "Failed": 1,
 }  # fmt: skip
 

@@ -49,11 +49,6 @@ def words(text: str) -> list[str]:
          requests.SetStore(store="media", dns_names=(), index_url=DATABASE)),
         ("set add media 2 G --weight 20 --no-standby",
          requests.AddStoreSet(store="media", size_bytes=2 * GIB, copies=0, weight=20, standby=())),
-        (f"{CREATE} --no-key --force-address",
-         requests.CreateStore(
-             name="media", size_bytes=4 * GIB, address=ADDRESS, copies=0, force_address=True)),
-        (f"change media --address {ADDRESS} --force-address",
-         requests.SetStore(store="media", address=ADDRESS, force_address=True)),
         ("reclaim media", requests.SetStore(store="media", reclaim=True)),
         ("set weight media 1 0", requests.SetStoreWeight(store="media", set_id=1, weight=0)),
         ("set rm media 1", requests.RemoveStoreSet(store="media", set_id=1)),

@@ -18,10 +18,6 @@ from vastskyd.model.cluster.serving import ServiceState
     [
         ([], {}),
         (["--address", "192.0.2.10/24"], {"address": "192.0.2.10/24"}),
-        (
-            ["--address", "192.0.2.10/24", "--force-address"],
-            {"address": "192.0.2.10/24", "force_address": True},
-        ),
         (["--no-address"], {"no_address": True}),
         (["--address", ""], {"no_address": True}),
     ],

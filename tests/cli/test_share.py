@@ -34,10 +34,6 @@ LAN = "192.0.2.0/24"
         (f"set data --add-nfs {LAN} --remove-nfs 10.0.0.1",
          requests.SetShare(
              volume="data", add_nfs=(views.NfsAccess(network=LAN),), remove_nfs=("10.0.0.1",))),
-        ("set data --address 192.0.2.9/24 --force-address",
-         requests.SetShare(volume="data", address="192.0.2.9/24", force_address=True)),
-        ("adopt data --smb --address 192.0.2.9/24 --force-address",
-         requests.ShareVolume(volume="data", address="192.0.2.9/24", smb=True, force_address=True)),
         ("set data --no-nfs --smb", requests.SetShare(volume="data", nfs=(), smb=True)),
         ("set data --no-smb --gateway=", requests.SetShare(volume="data", smb=False, gateway="")),
         (f"adopt data --address {ADDRESS} --time-machine",

@@ -177,3 +177,21 @@ def test_a_share_in_a_domain(host: SimulatedHost, show: Show, tmp_path: Path) ->
     page.shows("share set docs --domain-join FILE")
     page.click("Save")
     page.until("the password is changed", lambda: serving(host, "docs").domain.previous)
+
+
+def test_an_address_in_use_can_be_used_anyway(host: SimulatedHost, show: Show) -> None:
+    def answer(cluster: LiveCluster) -> None:
+        for each in cluster.world.hosts.values():
+            each.kernel.neighbours = {"10.0.0.50": "02:00:00:00:00:07"}
+
+    host.do(answer)
+    page = show(host).go("shares")
+    page.click("Create share")
+    page.fill("Name", "docs")
+    page.fill("Size", "40M")
+    page.fill("Floating IP address", "10.0.0.50/24")
+    page.field("Serve over SMB").click()
+    page.find("[role=alert]", "10.0.0.50 is in use")
+    page.click("Use it anyway")
+    page.click("Create")
+    page.shows("Share docs", "Serving")

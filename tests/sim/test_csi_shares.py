@@ -14,7 +14,7 @@ from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.csi import Driver, restoring, run_drivers
 from tests.sim.shares import served, share_view
 from tests.sim.sharing import TWO_HOSTS
-from vastskyd.drivers.csi import arguments
+from vastskyd.drivers.csi import arguments, catalog
 from vastskyd.drivers.csi.service import status_of
 from vastskyd.model import errors
 from vastskyd.model.api import requests, views
@@ -136,6 +136,33 @@ def test_a_claim_prefers_an_address_for_which_nobody_answers(run: Run, answering
         await driver.create("v", FILES, parameters=CLASS)
         assert served(cluster, (await share_view(cluster, "v")).head, "v")
         assert cluster.state_of("v").serving.ip == "192.0.2.101" or 101 in answering
+
+    run(body, TWO_HOSTS)
+
+
+def test_a_claim_takes_the_next_address_after_three_answers(run: Run) -> None:
+    async def body(cluster: SimCluster, driver: Driver, _: Driver) -> None:
+        first = 100 + int(catalog.digest("v"), 16) % 8
+        answering = [f"192.0.2.{100 + (first - 100 + step) % 8}" for step in range(3)]
+        for host in cluster.world.hosts.values():
+            host.kernel.neighbours = dict.fromkeys(answering, "02:00:00:00:00:07")
+        await driver.create("v", FILES, parameters=at("192.0.2.100-192.0.2.107/24"))
+        assert cluster.state_of("v").serving.ip == f"192.0.2.{100 + (first - 97) % 8}"
+
+    run(body, TWO_HOSTS)
+
+
+def test_a_claim_needs_no_check_of_its_address(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The D-Bus service of an older vastskyd refuses the option."""
+
+    async def older(*arguments: Any) -> None:
+        if getattr(arguments[-1], "check_address", False):
+            raise errors.InvalidError("CreateShare has no option 'check_address'")
+
+    async def body(cluster: SimCluster, driver: Driver, _: Driver) -> None:
+        monkeypatch.setattr("vastskyd.manager.service.check_new_address", older)
+        await driver.create("v", FILES, parameters=CLASS)
+        assert served(cluster, (await share_view(cluster, "v")).head, "v")
 
     run(body, TWO_HOSTS)
 

@@ -11,7 +11,9 @@ from tests.sim.cluster import TOGETHER, SimCluster
 from tests.sim.shapes import simulate, simulated
 from tests.sim.shares import new_share, served
 from vastskyd.model.api import requests
-from vastskyd.model.errors import ConflictError, InvalidError, UnreachableError
+from vastskyd.model.api.new_addresses import WITH_ADDRESS
+from vastskyd.model.errors import AddressInUseError, InvalidError, UnreachableError
+from vastskyd.model.protocol.levels import adapt_request
 from vastskyd.simulator.kernel.volume_target import FakeVolumeTarget
 
 IP, MAC = "192.0.2.77", "02:00:00:00:00:07"
@@ -26,6 +28,15 @@ def answer(cluster: SimCluster, **neighbours: str) -> None:
 
 def addresses(cluster: SimCluster) -> set[str]:
     return {each.serving.address for each in cluster.state().volumes.values() if each.serving}
+
+
+def is_warned(reply) -> bool:
+    return any(f"{IP} is in use: {MAC} answers" in each for each in reply.warnings)
+
+
+def conflicts(cluster: SimCluster) -> list[str]:
+    events = cluster.state().events.values()
+    return [each.severity for each in events if each.kind == "address-in-use"]
 
 
 async def attached(cluster: SimCluster) -> None:
@@ -54,17 +65,19 @@ async def attached(cluster: SimCluster) -> None:
         ),
     ],
 )
-def test_an_address_in_use_is_refused_unless_forced(before, asked) -> None:
+def test_an_address_in_use_is_reported_and_refused_only_on_request(before, asked) -> None:
     async def body(cluster: SimCluster) -> None:
         await (cluster.do(before) if before else attached(cluster))
         answer(cluster, **{IP: MAC})
         present = addresses(cluster), set(cluster.state().volumes)
         for dry_run in (True, False):
-            with pytest.raises(ConflictError, match=f"{IP} is in use: {MAC} answers") as raised:
-                await cluster.ask(replace(asked, dry_run=dry_run))
-            assert "--force-address" in raised.value.hint
+            with pytest.raises(AddressInUseError, match=f"{IP} is in use: {MAC} answers"):
+                await cluster.ask(replace(asked, dry_run=dry_run, check_address=True))
+        assert is_warned(await cluster.ask(replace(asked, dry_run=True)))
+        assert not conflicts(cluster)
         assert (addresses(cluster), set(cluster.state().volumes)) == present
-        await cluster.ask(replace(asked, force_address=True))
+        assert is_warned(await cluster.ask(asked))
+        assert conflicts(cluster) == ["warning"]
         assert USED in addresses(cluster)
 
     stores.simulate(body)
@@ -76,13 +89,14 @@ async def test_a_volumes_own_address_is_never_probed_again(cluster: SimCluster) 
     creation = new_share(address=USED, head="n2", idempotency_key="once")
     await cluster.do(creation)
     answer(cluster, **{IP: MAC})
-    await cluster.ask(creation)
+    await cluster.ask(replace(creation, check_address=True))
     await cluster.do(requests.SetShare(volume="docs", address=f"{IP}/25"))
     await cluster.do(requests.MoveVolume(volume="docs", head="n3"))
     assert served(cluster, "n3")
     cluster.world.power_cut("n3")
     await cluster.until("n2 serves it again", 60, lambda: served(cluster, "n2"))
     cluster.power_on("n3")
+    assert not conflicts(cluster)
 
 
 @simulated(lambda: SimCluster(1, TOGETHER))
@@ -91,8 +105,8 @@ async def test_an_answer_that_ends_soon_is_no_obstacle(cluster: SimCluster) -> N
     await attached(cluster)
     answer(cluster, **{IP: MAC})
     asyncio.get_running_loop().call_later(1, answer, cluster)
-    with suppress(ConflictError):
-        await cluster.ask(ISCSI)
+    with suppress(AddressInUseError):
+        await cluster.ask(replace(ISCSI, check_address=True))
     assert addresses(cluster) == {USED}
 
 
@@ -102,8 +116,8 @@ async def test_a_head_in_the_network_probes_for_a_detached_volume(cluster: SimCl
     cluster.world.hosts["n3"].kernel.networks = ("192.0.2.0/24",)
     await asyncio.sleep(15)
     answer(cluster, **{IP: "localhost"})
-    with pytest.raises(ConflictError, match=f"{IP} is an address of n3"):
-        await cluster.ask(ISCSI)
+    with pytest.raises(AddressInUseError, match=f"{IP} is an address of n3"):
+        await cluster.ask(replace(ISCSI, check_address=True))
 
 
 @pytest.mark.parametrize(
@@ -122,11 +136,17 @@ def test_a_head_may_be_unable_to_probe(monkeypatch, error, is_refused) -> None:
 
     async def body(cluster: SimCluster) -> None:
         monkeypatch.setattr(FakeVolumeTarget, "address_holder", holder)
+        creation = new_share(address=USED, head="n2", standby=("n3",), check_address=True)
         if is_refused:
-            with pytest.raises(ConflictError, match="in the network of n3"):
-                await cluster.ask(new_share(address=USED, head="n2", standby=("n3",)))
+            with pytest.raises(AddressInUseError, match="in the network of n3"):
+                await cluster.ask(creation)
         else:
-            await cluster.do(new_share(address=USED, head="n2", standby=("n3",)))
+            await cluster.do(creation)
         assert addresses(cluster) == (set() if is_refused else {USED})
 
     simulate(body, lambda: SimCluster(1, TOGETHER))
+
+
+def test_an_older_leader_gets_the_request_without_the_check() -> None:
+    assert all("check_address" in each.ADVISORY for each in WITH_ADDRESS)
+    assert adapt_request(replace(ISCSI, check_address=True), 7) == adapt_request(ISCSI, 7)

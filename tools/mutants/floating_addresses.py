@@ -14,6 +14,13 @@ MUTANTS = (
         _STEPS + "a_floating_address_that_has_become_a_source_is_added_again",
     ),
     mutant(
+        "floating-local-route",
+        "a head still answers for an address that it has withdrawn",
+        "vastskyd/transports/served/steps/network.bash",
+        ("! has_local_route || fail", "true || fail"),
+        _STEPS + "an_address_whose_local_route_remains_is_not_withdrawn",
+    ),
+    mutant(
         "floating-portal",
         "an iSCSI export advertises the floating address of another volume",
         "vastskyd/kernel/addresses.py",
@@ -22,10 +29,10 @@ MUTANTS = (
     ),
     mutant(
         "floating-taken",
-        "a volume gets the address of another machine",
+        "a volume gets the address of another machine without a report",
         "vastskyd/manager/features/new_addresses.py",
         ("if found and serving.ip", "if False and serving.ip"),
-        _NEW + "an_address_in_use_is_refused_unless_forced[iscsi]",
+        _NEW + "an_address_in_use_is_reported_and_refused_only_on_request[iscsi]",
     ),
     mutant(
         "floating-withdrawn",

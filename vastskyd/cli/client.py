@@ -3,6 +3,7 @@
 Commands import this module lazily through `connect`, so that --help does not load it.
 """
 
+import operator
 import sys
 import time
 from collections.abc import Callable
@@ -50,6 +51,7 @@ class Client:
 
     `ask_password` allows a polkit password prompt on the terminal. `may_start` allows D-Bus to
     activate vastskyd if it is stopped. `observe` receives each request with its result.
+    `mediate` receives a function that sends a request, and each request. It returns the answer.
     """
 
     def __init__(
@@ -60,7 +62,9 @@ class Client:
         ask_password: bool = False,
         may_start: bool = True,
         observe: Callable[["Client", Record, Record | VastskyError], None] = lambda *_: None,
+        mediate: Callable[[Callable[[Record], Record], Record], Record] = operator.call,
     ) -> None:
+        self._mediate = mediate
         self._observe = observe
         self._address = bus_address
         self._timeout_s = timeout_s
@@ -83,7 +87,7 @@ class Client:
         ask_password = self._ask_password and not quietly
         with _password_agent() if ask_password and method.action is not None else nullcontext():
             try:
-                found = self._ask(request, ask_password)
+                found = self._mediate(partial(self._ask, interactive=ask_password), request)
             except VastskyError as error:
                 self._observe(self, request, error)
                 raise

@@ -28,11 +28,16 @@ class Client(Protocol):
 def connect(timeout_s: float | None = None) -> AbstractContextManager[Client]:
     """Returns a client for this host's vastskyd. `timeout_s` limits each request, if it is shorter
     than the default."""
-    from vastskyd.cli import client  # noqa: PLC0415
+    from vastskyd.cli import client, new_addresses  # noqa: PLC0415
 
     ask_password = not click.get_current_context().find_root().params["no_ask_password"]
     limit_s = min(timeout_s or client.CALL_TIMEOUT_S, client.CALL_TIMEOUT_S)
-    return client.Client(timeout_s=limit_s, ask_password=ask_password, observe=_observe)
+    return client.Client(
+        timeout_s=limit_s,
+        ask_password=ask_password,
+        observe=_observe,
+        mediate=new_addresses.send_confirmed,
+    )
 
 
 def ask_local(client: Client) -> views.LocalView:

@@ -16,6 +16,7 @@ _CODES = {
     "Exists": 4,
     "Busy": 4,
     "Conflict": 4,
+    "AddressInUse": 4,
     "Unreachable": 5,
     "Denied": 6,
     "DeniedCanObtain": 6,

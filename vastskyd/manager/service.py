@@ -538,12 +538,13 @@ class Manager:
         raise InvalidError(f"the manager does not handle {peer_requests.method_of(type(request))}")
 
     async def _execute_change(self, request: requests.ChangeRequest, may_wait: bool) -> Record:
-        await check_new_address(self._context, self._issuer, self._peers, self._clock, request)
+        issuer = self._issuer
+        report = await check_new_address(self._context, issuer, self._peers, self._clock, request)
         if request.dry_run:
             context = self._context()
-            return without_effect(with_obstacle(context, execute(context, self._issuer, request)))
+            return without_effect(with_obstacle(context, execute(context, issuer, request, report)))
         answer = await self._change(
-            lambda context: execute(replace(context, may_wait=may_wait), self._issuer, request)
+            lambda context: execute(replace(context, may_wait=may_wait), issuer, request, report)
         )
         if isinstance(answer, requests.JobStarted):
             return replace(answer, job=with_progress(self._context(), answer.job))

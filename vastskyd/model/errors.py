@@ -106,6 +106,13 @@ class ConflictError(VastskyError):
     code = "Conflict"
 
 
+class AddressInUseError(ConflictError):
+    """Another machine answers for a new floating address. Only a request with `check_address` gets
+    this error."""
+
+    code = "AddressInUse"
+
+
 class DeniedError(VastskyError):
     """The caller may not do this, or entered a wrong password."""
 
@@ -167,7 +174,7 @@ class FailedError(VastskyError):
 _ALL: tuple[type[VastskyError], ...] = (
     InvalidError, NotFoundError, ExistsError, BusyError, NoSpaceError, UnreachableError,
     NotLeadingError, ConflictError, DeniedError, DeniedCanObtainError, DeniedDismissedError,
-    CancelledError, DeviceError, DamagedError, FailedError,
+    CancelledError, DeviceError, DamagedError, FailedError, AddressInUseError,
 )  # fmt: skip
 BY_CODE = {kind.code: kind for kind in _ALL}
 _BY_PEER_CODE = {

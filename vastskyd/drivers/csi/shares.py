@@ -13,7 +13,14 @@ from vastskyd.drivers import claims
 from vastskyd.drivers.csi import arguments, catalog
 from vastskyd.drivers.csi.messages import Message
 from vastskyd.model.api import requests, views
-from vastskyd.model.errors import BusyError, ConflictError, ExistsError, InvalidError, NoSpaceError
+from vastskyd.model.errors import (
+    AddressInUseError,
+    BusyError,
+    ConflictError,
+    ExistsError,
+    InvalidError,
+    NoSpaceError,
+)
 
 log = logging.getLogger(__name__)
 
@@ -72,34 +79,32 @@ class NewShare:
         taken = await self._taken()
         answered: set[str] = set()
         for _ in range(_COLLISIONS_MAX):
-            ip, force = self._choose(taken, answered)
+            ip, check = self._choose(taken, answered)
             address = f"{ip}/{self._addresses.prefix_length}"
-            request = new(address=address, nfs=self._nfs, force_address=force)
             try:
-                return await self._host.ask(request, requests.JobStarted)
-            except ConflictError as error:
-                if ip in (taken := await self._taken()):
-                    continue
-                if force or not await self._could_force(request):
-                    raise InvalidError(error.message, hint=error.hint) from error
+                return await self._ask(new(address=address, nfs=self._nfs), check=check)
+            except AddressInUseError as error:
                 log.warning("%s", error.message)
                 answered.add(ip)
+            except ConflictError as error:
+                if ip not in (taken := await self._taken()):
+                    raise InvalidError(error.message, hint=error.hint) from error
         raise ConflictError("other claims keep taking the free addresses")
 
     def _choose(self, taken: set[str], answered: set[str]) -> tuple[str, bool]:
-        """Returns a free address, and whether to force it. A cloud's network answers for all
-        addresses that are reserved for the heads, and a claim has no option for that."""
-        if len(answered) < _ANSWERS_MAX:
-            with suppress(NoSpaceError):
-                return self._free_address(taken | answered), False
-        return self._free_address(taken), True
+        """Returns a free address, and whether an answer for it is an obstacle. A cloud's network
+        answers for all addresses that are reserved for the heads, and a claim has no option for
+        that. An address that has been answered is the last resort."""
+        with suppress(NoSpaceError):
+            return self._free_address(taken | answered), len(answered) < _ANSWERS_MAX
+        return self._free_address(taken), False
 
-    async def _could_force(self, request: requests.NewShare) -> bool:
-        with suppress(ConflictError):
-            trial = replace(request, force_address=True, dry_run=True)
-            await self._host.ask(trial, requests.JobStarted)
-            return True
-        return False
+    async def _ask(self, request: requests.NewShare, *, check: bool) -> requests.JobStarted:
+        if check:
+            with suppress(InvalidError):  # an older vastskyd lacks the option
+                checked = replace(request, check_address=True)
+                return await self._host.ask(checked, requests.JobStarted)
+        return await self._host.ask(request, requests.JobStarted)
 
     async def _taken(self) -> set[str]:
         found = await self._host.ask(requests.ListVolumes(brief=True), views.VolumeList)

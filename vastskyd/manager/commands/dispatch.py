@@ -1,6 +1,7 @@
 """Executes change requests, records who made them, and implements idempotency keys."""
 
 import hashlib
+from collections.abc import Callable
 from functools import partial
 
 import msgspec
@@ -10,6 +11,7 @@ from vastskyd.manager.commands.join import Issuer
 from vastskyd.manager.commands.settings import set_volume
 from vastskyd.manager.commands.table import commands
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.model.api.new_addresses import WITH_ADDRESS
 from vastskyd.model.api.requests import (
     AddBackupTarget,
     AddStoreKey,
@@ -43,8 +45,14 @@ _KEY_LENGTH_MAX = 128
 _ASKED_BY_LENGTH_MAX = 128
 
 
-def execute(context: PlanningContext, issuer: Issuer, request: ChangeRequest) -> Record:
-    """Executes the request. A repeated idempotency key returns the earlier result instead."""
+def execute(
+    context: PlanningContext,
+    issuer: Issuer,
+    request: ChangeRequest,
+    report: Callable[[PlanningContext], None] | None = None,
+) -> Record:
+    """Executes the request, and lets `report` add warnings and events. A repeated idempotency key
+    returns the earlier result instead."""
     if request.idempotency_key:
         _check_key(request)
         before = context.records.remembered.get(request.idempotency_key)
@@ -53,6 +61,8 @@ def execute(context: PlanningContext, issuer: Issuer, request: ChangeRequest) ->
     records, user = context.records, request.asked_by[:_ASKED_BY_LENGTH_MAX]
     jobs, events = frozenset(records.jobs), frozenset(records.events)
     answer = _run(context, issuer, request)
+    if report is not None:
+        report(context)
     changed = records.changed_kinds() - {"events"}
     for number in sorted(records.events.keys() - events):
         records.update(records.events[number], user=user)
@@ -75,6 +85,8 @@ def execute(context: PlanningContext, issuer: Issuer, request: ChangeRequest) ->
             warnings=tuple(context.warnings),
             important_warnings=tuple(context.important_warnings),
         )
+    if isinstance(answer, ServedAt):
+        answer = msgspec.structs.replace(answer, warnings=tuple(context.warnings))
     if request.idempotency_key:
         _remember(context, request, answer)
     return answer
@@ -135,6 +147,8 @@ def _digest(request: ChangeRequest) -> str:
     not change it, so a request can be retried after an upgrade."""
     bare = with_fixed_copies(request)
     bare = msgspec.structs.replace(bare, dry_run=False, idempotency_key="", asked_by="")
+    if isinstance(bare, WITH_ADDRESS):  # a retry may come from a script instead of a terminal
+        bare = msgspec.structs.replace(bare, check_address=False)
     if isinstance(bare, AddBackupTarget):  # the digest is stored, and would allow guessing them
         secrets = dict.fromkeys(("s3_secret_key", "rest_password", "ssh_key"), "")
         credentials = msgspec.structs.replace(bare.credentials, **secrets)

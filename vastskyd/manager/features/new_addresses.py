@@ -1,25 +1,23 @@
-"""Refuses a new floating address that another machine has. A failover or move never probes: that
-would cost time, and the former head may still answer."""
+"""Reports a new floating address that another machine has. Some networks answer for unused
+addresses, so only a caller that can judge the answer asks for a refusal. A failover or move never
+probes: that would cost time, and the former head may still answer."""
 
 from collections.abc import Callable
-from typing import Final
+from functools import partial
 
 from vastskyd.manager.commands.dispatch import execute
 from vastskyd.manager.commands.join import Issuer
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.records import Role, Volume
+from vastskyd.model.api.new_addresses import WITH_ADDRESS
+from vastskyd.model.cluster.records import Role, Severity, Volume
 from vastskyd.model.cluster.serving import Serving
-from vastskyd.model.errors import ConflictError, UnreachableError, VastskyError
+from vastskyd.model.errors import AddressInUseError, UnreachableError, VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol.peer_requests import AddressHolder, ProbeAddress
 from vastskyd.ports.host import Clock
 from vastskyd.ports.peers import Peers
 
-_WITH_ADDRESS: Final = (
-    requests.ServeVolume, requests.ServeMount, requests.NewShare, requests.SetShare,
-    requests.NewStore, requests.SetStore,
-)  # fmt: skip
 _ANSWER_S = 3.0
 _HEADS_MAX = 3
 # A volume's address is removed from the records a moment before its head withdraws it.
@@ -32,24 +30,28 @@ async def check_new_address(
     peers: Peers,
     clock: Clock,
     request: requests.ChangeRequest,
-) -> None:
-    """Raises ConflictError if a machine keeps answering for the address that the request would add
-    to the cluster. The request may proceed if no head can tell."""
-    if not isinstance(request, _WITH_ADDRESS) or not request.address or request.force_address:
-        return
+) -> Callable[[PlanningContext], None] | None:
+    """Returns a function that reports a machine that keeps answering for the request's new address.
+    With `check_address`, raises AddressInUseError instead."""
+    if not isinstance(request, WITH_ADDRESS) or not request.address:
+        return None
     trial = current()
     known = _addresses(trial)
     try:
         execute(trial, issuer, request)
     except VastskyError:
-        return  # the request's own refusal says more
+        return None  # the request's own refusal says more
     for volume in trial.records.volumes.values():
         if (serving := volume.serving) and serving.address and serving.ip not in known:
             found = await _find_holder(peers, clock, _heads(trial, volume, serving), serving)
             # A concurrent request may have given the address to a volume meanwhile.
             if found and serving.ip not in _addresses(current()):
-                raise _refusal(serving.ip, *found)
-            return
+                message, hint = _describe(serving.ip, *found)
+                if request.check_address:
+                    raise AddressInUseError(message, hint=hint)
+                return partial(_report, serving.ip, f"{message}; {hint}")
+            break
+    return None
 
 
 def _addresses(context: PlanningContext) -> set[str]:
@@ -96,14 +98,22 @@ async def _probe(peers: Peers, head: NodeId, serving: Serving) -> str:
     return answer.holder if isinstance(answer, AddressHolder) else ""
 
 
-def _refusal(ip: str, head: NodeId, holder: str) -> ConflictError:
+def _describe(ip: str, head: NodeId, holder: str) -> tuple[str, str]:
+    """Returns a message and a hint."""
     if holder == "localhost":
-        return ConflictError(
+        return (
             f"{ip} is an address of {head}",
-            hint=f"choose an unused address, or remove it from {head}'s network configuration",
+            f"choose an unused address, or remove it from {head}'s network configuration",
         )
-    return ConflictError(
+    return (
         f"{ip} is in use: {holder[:64]} answers for it in the network of {head}",
-        hint="choose an unused address; if the answer comes from a proxy or from a cloud's"
-        " network, add --force-address",
+        "choose an unused address, unless the answer comes from a proxy or a cloud's network",
     )
+
+
+def _report(ip: str, warning: str, context: PlanningContext) -> None:
+    context.warnings.append(warning)
+    for volume in context.records.volumes.values():
+        if volume.serving and volume.serving.ip == ip:
+            message = f"volume {volume.name}: {warning}"
+            context.event(Severity.WARNING, "address-in-use", volume.id, message)

@@ -143,7 +143,6 @@ def reclaim(store: str, options: RequestOptions) -> None:
 @objects.command()
 @store_argument
 @option("--address", field=requests.SetStore.address, metavar="ADDRESS/BITS", callback=not_empty)
-@option("--force-address", field=requests.SetStore.force_address, is_flag=True)
 @option("--dns-name", "dns_names", field=requests.SetStore.dns_names, multiple=True, metavar="NAME")
 @option("--no-dns-names", is_flag=True, help="Remove all DNS names from the TLS certificate.")
 @option("--locations", field=requests.SetStore.locations, type=LOCATIONS, metavar="N")
@@ -153,7 +152,6 @@ def reclaim(store: str, options: RequestOptions) -> None:
 def change(
     store: str,
     address: str | None,
-    force_address: bool,
     dns_names: tuple[str, ...],
     no_dns_names: bool,
     locations: int | None,
@@ -177,7 +175,6 @@ def change(
     request = requests.SetStore(
         store=store,
         address=address or "",
-        force_address=force_address and bool(address),
         dns_names=dns_names if dns_names or no_dns_names else None,
         locations=locations,
         index_url=index_url(index, index_password_file),

@@ -90,7 +90,6 @@ def show(name: str, watch: bool) -> None:
 @file_option("--domain-join", "Read the computer account's new password from this join file.")
 @option("--dns", field=requests.SetShare.dns, multiple=True, metavar="ADDRESS")
 @option("--address", field=requests.SetShare.address, metavar="ADDRESS/BITS", callback=not_empty)
-@option("--force-address", field=requests.SetShare.force_address, is_flag=True)
 @option("--gateway", field=requests.SetShare.gateway, metavar="ADDRESS")
 @option("--standby", field=requests.SetShare.standby, multiple=True, metavar="HEAD",
         shell_complete=standby_names)  # fmt: skip
@@ -109,7 +108,6 @@ def set_(
     domain_join: str | None,
     dns: tuple[str, ...],
     address: str | None,
-    force_address: bool,
     gateway: str | None,
     standby: tuple[str, ...],
     no_standby: bool,
@@ -143,7 +141,6 @@ def set_(
         domain_join=join_text(domain_join),
         dns=dns,
         address=address or "",
-        force_address=force_address and bool(address),
         gateway=gateway,
         standby=standby_heads(standby, no_standby),
     )

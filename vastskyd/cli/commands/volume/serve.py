@@ -28,7 +28,6 @@ _PAUSE_S = 0.25
         metavar="IQN")  # fmt: skip
 @option("--address", field=requests.ServeVolume.address, metavar="ADDRESS/BITS")
 @option("--no-address", field=requests.ServeVolume.no_address, is_flag=True)
-@option("--force-address", field=requests.ServeVolume.force_address, is_flag=True)
 @option("--mount", is_flag=True, help="Mount the volume on its head instead of exporting it.")
 @option("--mount-point", field=requests.ServeMount.mount_point, metavar="PATH",
         shell_complete=mount_points)  # fmt: skip
@@ -49,7 +48,6 @@ def serve(
     initiators: tuple[str, ...],
     address: str | None,
     no_address: bool,
-    force_address: bool,
     mount: bool,
     stop: bool,
     options: RequestOptions,
@@ -86,7 +84,6 @@ def serve(
     addressing: dict[str, Any] = {
         "address": address or "",
         "no_address": no_address or address == "",
-        "force_address": force_address,
     }
     with connect() as client:
         if stop:

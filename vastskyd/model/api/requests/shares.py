@@ -27,15 +27,16 @@ class NewShare(JobRequest, kw_only=True):
         "time_machine": 5,
         "domain_join": 5,
         "dns": 5,
-        "force_address": 8,
+        "check_address": 8,
     }
+    ADVISORY: ClassVar[frozenset[str]] = frozenset({"check_address"})
 
     address: str
     """The floating IP address that clients mount, with its prefix length, such as `192.0.2.10/24`.
     All of the share's heads need an interface in that network."""
-    force_address: bool = False
-    """Use a new address even if another machine answers for it, as a proxy or a cloud's network
-    can."""
+    check_address: bool = False
+    """Refuse a new address with `AddressInUse` if another machine answers for it. Without this, the
+    request succeeds with a warning. An older leader ignores it."""
     nfs: tuple[NfsAccess, ...] = ()
     """The networks that may mount the share over NFS. API: Each has `network`, and optionally
     `read_only`, `root_squash`, `all_squash` and `insecure`."""
@@ -104,8 +105,9 @@ class SetShare(JobRequest):
         "time_machine": 5,
         "domain_join": 5,
         "dns": 5,
-        "force_address": 8,
+        "check_address": 8,
     }
+    ADVISORY: ClassVar[frozenset[str]] = frozenset({"check_address"})
 
     volume: str
     nfs: tuple[NfsAccess, ...] | None = None
@@ -118,9 +120,9 @@ class SetShare(JobRequest):
     """Turn SMB on or off. The users are kept."""
     address: str = ""
     """A new floating IP address with its prefix length. Clients must mount the share again."""
-    force_address: bool = False
-    """Use a new address even if another machine answers for it, as a proxy or a cloud's network
-    can."""
+    check_address: bool = False
+    """Refuse a new address with `AddressInUse` if another machine answers for it. Without this, the
+    request succeeds with a warning. An older leader ignores it."""
     gateway: str | None = None
     """The router for clients in other networks; empty for the head's gateway in that network."""
     standby: tuple[NodeId, ...] | None = None

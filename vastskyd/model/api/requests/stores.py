@@ -32,16 +32,17 @@ class OnHeads(JobRequest, kw_only=True):
 class NewStore(OnHeads, kw_only=True):
     """Base of the requests that start an object store."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"force_address": 8}
+    ADDED: ClassVar[Mapping[str, int]] = {"check_address": 8}
+    ADVISORY: ClassVar[frozenset[str]] = frozenset({"check_address"})
 
     name: str
     """The store's name. Its volumes are named NAME-index and NAME-set-ID."""
     address: str
     """The floating IP address of the S3 endpoint, with its prefix length, such as `192.0.2.20/24`.
     The store's heads need an interface in that network."""
-    force_address: bool = False
-    """Use a new address even if another machine answers for it, as a proxy or a cloud's network
-    can."""
+    check_address: bool = False
+    """Refuse a new address with `AddressInUse` if another machine answers for it. Without this, the
+    request succeeds with a warning. An older leader ignores it."""
     index_url: str = ""
     """The postgresql:// URL of a database to use as the index, instead of a volume."""
     locations: int = 1
@@ -90,13 +91,14 @@ class StoreRequest(JobRequest):
 class SetStore(StoreRequest):
     """Changes an object store. Omitted settings stay unchanged."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"reclaim": 3, "force_address": 8}
+    ADDED: ClassVar[Mapping[str, int]] = {"reclaim": 3, "check_address": 8}
+    ADVISORY: ClassVar[frozenset[str]] = frozenset({"check_address"})
 
     address: str = ""
     """A new floating IP address with its prefix length."""
-    force_address: bool = False
-    """Use a new address even if another machine answers for it, as a proxy or a cloud's network
-    can."""
+    check_address: bool = False
+    """Refuse a new address with `AddressInUse` if another machine answers for it. Without this, the
+    request succeeds with a warning. An older leader ignores it."""
     dns_names: tuple[str, ...] | None = None
     """Replace the DNS names in the TLS certificate."""
     locations: int | None = None

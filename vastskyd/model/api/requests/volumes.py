@@ -281,7 +281,8 @@ class ServeVolume(ChangeRequest):
     """Exports a volume over iSCSI, or changes its export. The CHAP credentials never change."""
 
     ANSWER = views.ServedAt
-    ADDED: ClassVar[Mapping[str, int]] = {"no_address": 2, "force_address": 8}
+    ADDED: ClassVar[Mapping[str, int]] = {"no_address": 2, "check_address": 8}
+    ADVISORY: ClassVar[frozenset[str]] = frozenset({"check_address"})
 
     volume: str
     initiators: tuple[str, ...]
@@ -292,9 +293,9 @@ class ServeVolume(ChangeRequest):
     as `192.0.2.10/24`. API: Empty keeps the current address, if any."""
     no_address: bool = False
     """Remove the floating address, so that initiators use the head's own addresses."""
-    force_address: bool = False
-    """Use a new address even if another machine answers for it, as a proxy or a cloud's network
-    can."""
+    check_address: bool = False
+    """Refuse a new address with `AddressInUse` if another machine answers for it. Without this, the
+    request succeeds with a warning. An older leader ignores it."""
 
 
 class ServeMount(ChangeRequest):
@@ -304,8 +305,9 @@ class ServeMount(ChangeRequest):
         "host_network": 7,
         "mount_point": 8,
         "mount_options": 8,
-        "force_address": 8,
+        "check_address": 8,
     }
+    ADVISORY: ClassVar[frozenset[str]] = frozenset({"check_address"})
 
     volume: str
     units: tuple[str, ...] = ()
@@ -319,9 +321,9 @@ class ServeMount(ChangeRequest):
     address, if any."""
     no_address: bool = False
     """Remove the floating address and the gateway, so that the units use the head's network."""
-    force_address: bool = False
-    """Use a new address even if another machine answers for it, as a proxy or a cloud's network
-    can."""
+    check_address: bool = False
+    """Refuse a new address with `AddressInUse` if another machine answers for it. Without this, the
+    request succeeds with a warning. An older leader ignores it."""
     gateway: str | None = None
     """The default gateway of the floating address; empty for the head's gateway in that network.
     API: Omit it to keep the current one."""

@@ -398,7 +398,7 @@ class VolumeView(Record):
 class ServedAt(Record):
     """The connection settings of a volume's iSCSI target."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"changed": 3, "changed_settings": 5}
+    ADDED: ClassVar[Mapping[str, int]] = {"changed": 3, "changed_settings": 5, "warnings": 8}
 
     target: str
     """The target's name."""
@@ -412,6 +412,8 @@ class ServedAt(Record):
     """Whether the request changed anything."""
     changed_settings: tuple[str, ...] = ()
     """A line for each setting that was changed, with its old and its new value."""
+    warnings: tuple[str, ...] = ()
+    """Consequences of the request."""
 
     def __repr__(self) -> str:
         return f"ServedAt(target={self.target!r}, portals={self.portals!r}, user={self.user!r})"

@@ -1,0 +1,58 @@
+"""A person confirms an address for which another machine answers, and a script is not asked."""
+
+import json
+
+import pytest
+from msgspec.structs import replace
+
+from tests.cli.conftest import Run
+from tests.dbus.fake_cluster import SERVED, FakeCluster
+from vastskyd.model.api import requests
+from vastskyd.model.errors import AddressInUseError, InvalidError
+
+SERVE = ("volume", "serve", "data", "--address", "192.0.2.10/24")
+IN_USE = "192.0.2.10 is in use"
+
+
+def refusing(cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch, error: Exception) -> list[bool]:
+    """Returns a list that receives `check_address` of each request."""
+    checks, forward = [], cluster.forward
+
+    async def answer(request, *arguments, **options):
+        if not isinstance(request, requests.ServeVolume):
+            return await forward(request, *arguments, **options)
+        checks.append(request.check_address)
+        if request.check_address:
+            raise error
+        return replace(SERVED, warnings=(IN_USE,))
+
+    monkeypatch.setattr(cluster, "forward", answer)
+    return checks
+
+
+@pytest.fixture
+def terminal(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("vastskyd.cli.new_addresses.interactive", lambda: True)
+
+
+@pytest.mark.usefixtures("terminal")
+@pytest.mark.parametrize(("typed", "expected"), [("y\n", [True, False]), ("\n", [True])])
+def test_a_person_is_asked(run: Run, cluster: FakeCluster, monkeypatch, typed, expected) -> None:
+    checks = refusing(cluster, monkeypatch, AddressInUseError(IN_USE, hint="choose another"))
+    done = run(*SERVE, typed=typed)
+    assert f"{IN_USE}\nhint: choose another\nUse the address anyway?" in done.stderr
+    assert checks == expected
+    assert (done.exit_code == 0) == (typed == "y\n")
+
+
+def test_a_script_succeeds_with_a_warning(run: Run, cluster: FakeCluster, monkeypatch) -> None:
+    checks = refusing(cluster, monkeypatch, AddressInUseError(IN_USE))
+    done = run(*SERVE, "--json")
+    assert (done.exit_code, done.stderr, checks) == (0, "", [False])
+    assert json.loads(done.stdout)["warnings"] == [IN_USE]
+
+
+@pytest.mark.usefixtures("terminal")
+def test_an_older_vastskyd_needs_no_check(run: Run, cluster: FakeCluster, monkeypatch) -> None:
+    checks = refusing(cluster, monkeypatch, InvalidError("Serve has no option 'check_address'"))
+    assert (run(*SERVE).exit_code, checks) == (0, [True, False])
