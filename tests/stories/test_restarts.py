@@ -102,3 +102,14 @@ async def test_move_names_the_unit_whose_stop_hangs(site: Site) -> None:
         await asyncio.sleep(3 * POLL_S)
         assert f"waiting for {UNIT} to stop on n1" in await still_running(site, job)
     await site.reaches("serving", "n2")
+
+
+@pytest.mark.long
+@story
+async def test_change_that_waits_for_a_hung_stop_says_so(site: Site) -> None:
+    await serve(site, "TimeoutStopSec=infinity", f"ExecStop={gate(UNIT)}")
+    with site.n1.closed_gate(UNIT):
+        await site.run("volume serve db --mount --no-units --no-wait")
+        await asyncio.sleep(SLOW_START_S + 4 * POLL_S)
+        assert f"to stop on n1: {UNIT}" in (await problem_kinds(site))["service-start-slow"]
+    await site.reaches("serving", "n1")

@@ -7,7 +7,9 @@ _STATE = "vastskyd/manager/rules/attachment/move_state.py"
 _SERVICES = "vastskyd/head/volume_services.py"
 _SLOW = "tests/sim/test_slow_services.py::test_"
 _POLLED = "vastskyd/transports/served/polled_units.py"
-_POLLS = "tests/stories/test_idle_polls.py::test_"
+_POLLS = (
+    "tests/transports/served/test_polled_units.py::test_only_our_unchanged_units_are_remembered"
+)
 _TESTS = "tests/sim/test_moves.py::test_"
 _MATRIX = "tests/sim/test_move_matrix.py::test_move_ends_with_a_running_service"
 
@@ -80,13 +82,20 @@ MUTANTS = (
         "a poll takes a stopped unit without a process for running",
         _POLLED,
         ("if not invocation or invocation != known.invocation:", "if False:"),
-        f"{_POLLS}next_poll_notices_a_stopped_unit[oneshot]",
+        f"{_POLLS}[stopped]",
     ),
     mutant(
         "service-poll-misses-a-crash",
         "a poll takes a unit whose process has died for running",
         _POLLED,
         ("(self._proc / str(pid)).exists() if pid", "True if pid"),
-        f"{_POLLS}next_poll_notices_a_crash_before_the_unit_has_ended",
+        f"{_POLLS}[crashed]",
+    ),
+    mutant(
+        "service-poll-misses-a-hung-stop",
+        "a poll takes a user's unit whose watchdog has fired for running",
+        _POLLED,
+        ("if unit.startswith(_OWN_PREFIX):", "if True:"),
+        f"{_POLLS}[user]",
     ),
 )

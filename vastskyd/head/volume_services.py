@@ -40,6 +40,7 @@ STARTS_MIN, STABLE_S = 3, 60.0
 _POLLS_PER_PENDING = 2
 # Clocks are rounded, and a pause of zero would repeat the pass at once.
 _PAUSE_MIN_S = 0.01
+_NO_STEP = PendingStep("")
 
 
 def retry_delay_s(failures: int) -> float:
@@ -119,7 +120,7 @@ class VolumeServices:
         self._recent = RecentRestarts()
         # Since when a start or stop has had no result, and the unit that it waits for. If a call is
         # cancelled or late, systemd continues its job, and the next call waits for the same.
-        self._waiting_s, self._pending = math.inf, ""
+        self._waiting_s, self._pending = math.inf, _NO_STEP
         self._error: VastskyError | None = None
         self._poll_problem = ""
         self._published: tuple[object, ...] = ()
@@ -149,8 +150,8 @@ class VolumeServices:
     @property
     def slow_stop(self) -> str:
         """Names the unit that has kept the volume mounted for minutes; empty if there is none."""
-        is_slow = self._goal.served is None and self._pending and self._has_waited_long()
-        return f"{self._pending} has not stopped yet" if is_slow else ""
+        is_slow = self._goal.served is None and self._pending.unit and self._has_waited_long()
+        return f"{self._pending.unit} has not stopped yet" if is_slow else ""
 
     @property
     def stops_with_clients(self) -> bool:
@@ -196,7 +197,9 @@ class VolumeServices:
             failing_s=self._starts.failing_s,
             idle=bool(self.problem) and self.problem == self._status.idle[:TEXT_LENGTH_MAX],
             restarts=self._recent.report(self._clock.monotonic_s()),
-            pending=self._pending,
+            pending=self._pending.unit,
+            pending_stop=self._pending.is_stopping,
+            address_warning=self._status.address_warning,
             slow_start=self._is_start_slow() and not (self._status.ready and is_current),
         )
 
@@ -212,7 +215,7 @@ class VolumeServices:
         return self._clock.monotonic_s() >= self._waiting_s + SLOW_START_S
 
     def _end_wait(self) -> None:
-        self._waiting_s, self._pending = math.inf, ""
+        self._waiting_s, self._pending = math.inf, _NO_STEP
 
     def set_goal(self, goal: ServiceGoal) -> None:
         """Sets the goal. A goal that takes the volume from its clients cancels the work in
@@ -397,7 +400,7 @@ class VolumeServices:
             step = await self._ask_pending()
             if self._task is not caller:
                 return
-            self._pending = "" if step is None else step.unit
+            self._pending = step or _NO_STEP
             self._publish()
             if self._goal.served != wanted and step is not None and not step.is_mount:
                 log.info("volume %s has changed; no longer waiting for %s", self._volume, step.unit)

@@ -76,6 +76,7 @@ class PendingStep(msgspec.Struct, frozen=True):
     unit: str
     is_mount: bool = False
     """Whether it is the step that checks, creates, grows and mounts the file system."""
+    is_stopping: bool = False
 
 
 class ServiceStatus(msgspec.Struct, frozen=True):
@@ -100,6 +101,8 @@ class ServiceStatus(msgspec.Struct, frozen=True):
     idle: str = ""
     """Why a user's units serve nobody although they have started. It is only reported, because
     neither a restart nor another head would help."""
+    address_warning: str = ""
+    """A fault of the floating address that leaves its clients served, and is only reported."""
 
     @property
     def restarts(self) -> int:

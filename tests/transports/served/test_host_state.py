@@ -2,6 +2,7 @@
 
 import os
 import shutil
+from ipaddress import ip_interface
 from pathlib import Path
 
 import pytest
@@ -22,9 +23,21 @@ def test_a_removed_address_is_restored(host):
     status = host.do("status", ID)
     assert not status.ready
     assert "removed the address 192.0.2.10/24" in status.problem
+    assert not status.interruptions, "its repair restarts no server"
     host.do("serve", ISCSI)
     assert host.log == ["stop address", "start address"]
     assert host.do("status", ID).ready
+
+
+@pytest.mark.parametrize("floating", ["192.0.2.10/32", "192.0.2.10/24"], ids=["own", "0.9.0"])
+def test_the_loss_of_the_heads_own_address_is_only_reported(host, floating):
+    host.do("serve", ISCSI)
+    host.addresses = [ip_interface("192.0.2.1/24"), ip_interface(floating)]
+    assert not host.do("status", ID).address_warning
+    del host.addresses[0]
+    status = host.do("status", ID)
+    assert (status.ready, status.problem) == (True, "")
+    assert status.address_warning == "the head has lost its own address in 192.0.2.0/24"
 
 
 def test_a_withdrawn_address_is_no_problem_and_a_fenced_one_stays_away(host):
@@ -43,6 +56,7 @@ def test_a_removed_target_needs_a_restart(host):
     host.targets.clear()
     status = host.do("status", ID)
     assert (status.ready, status.disconnected) == (False, True)
+    assert status.interruptions
 
 
 @pytest.mark.parametrize(("volume", "expected"), [(SHARE, "0"), (SERVICE, "1")])

@@ -29,10 +29,11 @@ import sys
 from pathlib import Path
 from tests.transports.serving_fixtures import ISCSI
 from vastskyd.kernel.networks import interfaces
-from vastskyd.transports.served.host_state import address_problem, without_others
+from vastskyd.transports.served.host_state import address_problem, address_warning, without_others
 own = without_others(ISCSI, interfaces(), sys.argv[1:])
 print(address_problem(ISCSI, own, Path("/proc")), end="")
 """
+WARNING = PROBLEM.replace("print(address_problem", "print(address_warning")
 CONNECT = """
 import socket, subprocess, sys
 family = socket.AF_INET6 if ":" in sys.argv[1] else socket.AF_INET
@@ -234,23 +235,30 @@ def test_a_floating_address_is_neither_an_address_nor_a_network_of_the_host(head
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("is_old", [False, True], ids=["route-without-source", "0.9.0"])
-def test_a_floating_address_that_has_become_a_source_is_added_again(head, is_old):
+def test_a_floating_address_that_has_become_a_source_is_added_again(head):
     own, route = IPV4.format(1), "ip route replace 198.51.100.0/24 dev lan"
     add(head, own)
-    (start_like_0_9_0 if is_old else start)(head, ISCSI, IPV4.format(10))
+    start(head, ISCSI, IPV4.format(10))
     head.sh(f"{route} src 192.0.2.10")
     assert python(head, PROBLEM) == "", "the administrator has chosen that"
     head.sh("ip route delete 198.51.100.0/24")
     renew(head, own)
-    if not is_old:
-        assert python(head, PROBLEM) == "", "a restart would reset its clients for nothing"
+    assert python(head, PROBLEM) == "", "a restart would reset its clients for nothing"
     head.sh(route)
     assert source(head, "198.51.100.1") == "192.0.2.10"
     assert python(head, PROBLEM) == "the head's own connections originate from 192.0.2.10"
     assert head.step("address_stop") == head.step("address_start") == ""
     assert source(head, "198.51.100.1") == source(head, "192.0.2.2") == "192.0.2.1"
     assert python(head, PROBLEM) == ""
+
+
+@pytest.mark.long
+def test_a_promoted_address_of_0_9_0_is_only_reported(head):
+    add(head, IPV4.format(1))
+    start_like_0_9_0(head, ISCSI, IPV4.format(10))
+    renew(head, IPV4.format(1))
+    assert python(head, PROBLEM) == "", "a restart would reset its clients after each renewal"
+    assert python(head, WARNING) == "the head's own connections originate from 192.0.2.10"
 
 
 def test_floating_addresses_of_0_9_0_do_not_displace_each_other(head):

@@ -1,4 +1,4 @@
-"""Reports services that keep being restarted, or whose start does not end."""
+"""Reports repeated restarts and slow starts of services, and faults of their addresses."""
 
 from collections.abc import Iterator
 
@@ -26,7 +26,23 @@ def service_problems(context: PlanningContext, volume: Volume) -> Iterator[Probl
             hint=f"read {restart_log(report.restarts)} on {head}. The warning ends an hour after"
             " the last restart",
         ).concerning(*about)
-    if report.slow_start:
+    if report.address_warning:
+        yield Problem.of(
+            ProblemKind.FLOATING_ADDRESS,
+            message=f"the floating address of volume {volume.name} needs attention on {head}:"
+            f" {report.address_warning}",
+            hint=f"if `ip address` on {head} lacks the host's own address, restore it; otherwise"
+            f" run `vastskyctl volume move {volume.name} HEAD`",
+        ).concerning(*about)
+    if report.slow_start and report.pending_stop:
+        yield Problem.of(
+            ProblemKind.SERVICE_START_SLOW,
+            message=f"the services of volume {volume.name} are waiting for a unit to stop on"
+            f" {head}: {report.pending}",
+            hint=f"read `journalctl -u {report.pending}` on {head}. If it hangs, run `systemctl"
+            f" kill --signal=KILL {report.pending}` there",
+        ).concerning(*about)
+    elif report.slow_start:
         step = f": waiting for {report.pending}" if report.pending else ""
         yield Problem.of(
             ProblemKind.SERVICE_START_SLOW,

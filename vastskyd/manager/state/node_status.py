@@ -315,6 +315,8 @@ def _needs_attention(serving: Serving, report: ServiceReport | None) -> bool:
     mount = serving.mount
     if report is not None and (report.slow_start or (report.restarts and report.restarts.count)):
         return True
+    if report is not None and report.address_warning:
+        return True
     if mount is None:
         return report is not None and bool(report.problem)
     has_problem = report is None or bool(report.problem or report.is_nearly_full or report.old_acls)

@@ -411,8 +411,17 @@ class ProblemKind(StrEnum):
         "service-start-slow",
         Severity.WARNING,
         Remedy.SERVICES,
-        "The services of a volume have been starting for three minutes. The head keeps waiting.",
-        phrases=("have been starting on",),
+        "The services of a volume have been starting for three minutes, or have waited that long"
+        " for a unit to stop. The head keeps waiting.",
+        phrases=("have been starting on", "are waiting for a unit to stop"),
+    )
+    FLOATING_ADDRESS = Row(
+        "floating-address",
+        Severity.WARNING,
+        Remedy.SERVICES,
+        "A head has lost its own address in the network of a floating address, or uses a floating"
+        " address as its own. Nothing is restarted.",
+        phrases=("the floating address of volume",),
     )
     SHARE_ACLS_OUTDATED = Row(
         "share-acls-outdated",

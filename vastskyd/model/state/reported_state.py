@@ -360,6 +360,8 @@ class ServiceReport(SparseRecord):
         "restarts": 8,
         "pending": 8,
         "slow_start": 8,
+        "pending_stop": 8,
+        "address_warning": 8,
     }
 
     mounted: bool = False
@@ -403,6 +405,10 @@ class ServiceReport(SparseRecord):
     """The unit that a start or stop waits for, once that has taken several seconds."""
     slow_start: bool = False
     """Whether a start has lasted SLOW_START_S without a result."""
+    pending_stop: bool = False
+    """Whether `pending` is being stopped. A start can wait for that after a change of settings."""
+    address_warning: str = ""
+    """As in ServiceStatus."""
 
     @property
     def is_nearly_full(self) -> bool:

@@ -67,6 +67,7 @@ class FakeVolumeTarget:
                 interruptions=_interruptions(served, steps, starting=starting),
                 space=(steps.used_bytes, size_bytes - steps.used_bytes),
                 old_acls=steps.old_acls,
+                address_warning=self._address_warning(served) if steps.running else "",
                 idle=self._idle(served) if steps.running else "",
                 gateway=self._gateways.report(served.objects, served.size_bytes)
                 if served.objects is not None and steps.may_answer
@@ -79,7 +80,7 @@ class FakeVolumeTarget:
             if not (served and steps and (steps.starting_until_s or steps.stopping_until_s)):
                 return None
             is_mount = served.serving.mount is not None and not served.serving.units
-            return PendingStep(_main_unit(served), is_mount)
+            return PendingStep(_main_unit(served), is_mount, bool(steps.stopping_until_s))
 
     async def locate(self, volume: VolumeId, bucket: str, key: str) -> tuple[LocatedVersion, ...]:
         async with self._door.step("volumes.locate"):
@@ -157,6 +158,11 @@ class FakeVolumeTarget:
             if volume.objects is not None:
                 await self._gateways.wait_for_index(volume.objects)
             return self._idle(volume)
+
+    def _address_warning(self, volume: ServedVolume) -> str:
+        network, known = volume.serving.network, self._kernel.networks
+        is_lost = volume.serving.address and known and network not in known
+        return f"the head has lost its own address in {network}" if is_lost else ""
 
     def _idle(self, volume: ServedVolume) -> str:
         units = volume.serving.units

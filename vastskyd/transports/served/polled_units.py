@@ -1,4 +1,4 @@
-"""Remembers the states of running units, so that a poll of an idle volume starts no process.
+"""Remembers the states of our running units, so that a poll of an idle share starts no process.
 
 For journald, systemd keeps a link to each running unit's invocation ID. It removes the link when
 the unit ends, and each start gets a new ID. Without that link, systemd is asked every time.
@@ -13,8 +13,10 @@ from typing import NamedTuple
 from vastskyd.transports.served.systemd import Systemd, UnitState
 
 INVOCATIONS = Path("/run/systemd/units")
-# Only systemd knows that a unit is being stopped while its main process still runs.
+# Only systemd knows that a unit is being stopped while its main process still runs. A user's unit
+# can stay so for long, as after its watchdog has fired, and is therefore never remembered.
 REFRESH_S = 60.0
+_OWN_PREFIX = "vastsky-"
 
 
 class _Known(NamedTuple):
@@ -40,7 +42,8 @@ class PolledUnits:
         states = await self._systemd.states(units)
         self._known = {unit: each for unit, each in self._known.items() if now_s < each.expiry_s}
         for unit, state in states.items():
-            self._known[unit] = _Known(state, invocations[unit], now_s + REFRESH_S)
+            if unit.startswith(_OWN_PREFIX):
+                self._known[unit] = _Known(state, invocations[unit], now_s + REFRESH_S)
         return states
 
     def forget(self, units: Sequence[str]) -> None:

@@ -25,7 +25,7 @@ def interruptions(states: Mapping[str, UnitState]) -> tuple[Interruption, ...]:
 
 
 def undone(problem: str, *, disconnected: bool = False) -> ServiceStatus:
-    """Returns the status after another program has undone a step, which `serve` then repeats."""
+    """Returns the status after another program has undone a step that needs a restart of servers."""
     found = (Interruption(cause=problem),)
     return ServiceStatus(problem=problem, disconnected=disconnected, interruptions=found)
 
@@ -41,4 +41,5 @@ async def pending(volume: ServedVolume, systemd: Systemd) -> PendingStep | None:
     queued = [name for name, values in units.items() if values.get("Job")]
     if not (found := busy or queued):
         return None
-    return PendingStep(found[0], is_mount=found[0] == plan.unit("mount", volume.volume))
+    is_mount = found[0] == plan.unit("mount", volume.volume)
+    return PendingStep(found[0], is_mount, units[found[0]].get("ActiveState") == "deactivating")

@@ -135,6 +135,7 @@ class ServedVolumes:
             problem=(directory.problem() or failed[0]) if failed else unreachable or logins or "",
             space=file_system.space(applied.volume, self.proc) if has_space else (0, 0),
             old_acls=has_acls and not directory.has("acls-inherited"),
+            address_warning=self._address_warning(applied.volume),
             idle=await idle_units.problem(applied.volume, states, self.systemd, self.proc),
         )
         service = applied.volume.objects
@@ -160,10 +161,12 @@ class ServedVolumes:
             return None
         if volume.serving.mount is None and not await self.iscsi.is_intact(volume):
             return progress.undone(_TARGET_LOST, disconnected=True)
-        if problem := self._address_problem(volume, states):
-            return progress.undone(problem)
-        problem = host_state.leases_problem(volume, self.proc)  # its repair restarts nothing
-        return ServiceStatus(problem=problem) if problem else None
+        problem = self._address_problem(volume, states)
+        problem = problem or host_state.leases_problem(volume, self.proc)
+        if not problem:
+            return None
+        # These repairs restart no server.
+        return ServiceStatus(problem=problem, interruptions=progress.interruptions(states))
 
     async def _is_target_outdated(self, applied: Applied) -> bool:
         volume = applied.volume
@@ -189,6 +192,14 @@ class ServedVolumes:
                 for unit in plan.in_namespace(volume):
                     if (state := states.get(unit)) and state.pid:
                         return host_state.namespace_problem(volume, own, self.proc / str(state.pid))
+        return ""
+
+    def _address_warning(self, volume: ServedVolume) -> str:
+        is_announced = volume.serving.address and self._directory(volume.volume).has("announced")
+        with suppress(OSError):  # the next poll tries again
+            if is_announced and not self._carrier_problem(volume):
+                own = host_state.without_others(volume, self.interfaces(), self._floating())
+                return host_state.address_warning(volume, own, self.proc)
         return ""
 
     async def _restore_leases(self, volume: ServedVolume) -> None:
