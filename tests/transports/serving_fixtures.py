@@ -55,7 +55,9 @@ class Host:
                 marker.touch()
                 if name == "address":
                     serving = SettingsDirectory(self.directory).applied().volume.serving
-                    self.addresses = [ip_interface(serving.address)]
+                    network = ip_interface(serving.address).network
+                    own = f"{network[1]}/{network.prefixlen}"
+                    self.addresses = [ip_interface(own), ip_interface(serving.ip)]
             if verb == "stop":
                 self.running.remove(name)
                 if name not in self.stuck:

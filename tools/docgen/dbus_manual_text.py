@@ -87,8 +87,8 @@ Each method lists its own errors above. In addition, all methods may return *Inv
 manager has lost its database) and *Failed*. Methods that make changes may also return *Denied*,
 *DeniedCanObtain* and *DeniedDismissed* (see AUTHORIZATION), *Conflict* for a reused
 *idempotency\\_key*, and *Device* or *NoSpace* if the manager cannot store the change. A path below
-*/volumes*, */nodes*, */disks* or */jobs* that the manager does not know is *NotFound*. Only a call with
-the option *check\\_address* may return *AddressInUse*.
+*/volumes*, */nodes*, */disks* or */jobs* that the manager does not know is *NotFound*. Only a call
+with the option *check\\_address* may return *AddressInUse*.
 
 Calls that do not match the interface return the errors of *org.freedesktop.DBus.Error*:
 *UnknownObject*, *UnknownInterface*, *UnknownMethod*, *UnknownProperty*, *PropertyReadOnly* (no

@@ -21,7 +21,7 @@ class CountingSystemd:
     [(OWN, "other", 1), (OWN, f"invocation:{OWN}", 2), (OWN, "7", 2), ("db.service", "other", 2)],
     ids=["idle", "stopped", "crashed", "user"],
 )
-async def test_only_our_unchanged_units_are_remembered(tmp_path, unit, removed, queries):
+async def test_only_our_idle_units_are_remembered(tmp_path, unit, removed, queries):
     (tmp_path / f"invocation:{unit}").symlink_to("first")
     for name in ("7", "other"):
         (tmp_path / name).touch()

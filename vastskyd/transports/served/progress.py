@@ -25,7 +25,7 @@ def interruptions(states: Mapping[str, UnitState]) -> tuple[Interruption, ...]:
 
 
 def undone(problem: str, *, disconnected: bool = False) -> ServiceStatus:
-    """Returns the status after another program has undone a step that needs a restart of servers."""
+    """Returns the status after another program has undone a step, and servers must restart."""
     found = (Interruption(cause=problem),)
     return ServiceStatus(problem=problem, disconnected=disconnected, interruptions=found)
 
