@@ -7,9 +7,7 @@ _STATE = "vastskyd/manager/rules/attachment/move_state.py"
 _SERVICES = "vastskyd/head/volume_services.py"
 _SLOW = "tests/sim/test_slow_services.py::test_"
 _POLLED = "vastskyd/transports/served/polled_units.py"
-_POLLS = (
-    "tests/transports/served/test_polled_units.py::test_only_our_idle_units_are_remembered"
-)
+_POLLS = "tests/transports/served/test_polled_units.py::test_only_our_idle_units_are_remembered"
 _TESTS = "tests/sim/test_moves.py::test_"
 _MATRIX = "tests/sim/test_move_matrix.py::test_move_ends_with_a_running_service"
 
