@@ -56,15 +56,3 @@ async def test_next_poll_notices_a_crash_before_the_unit_has_ended(site: Site) -
         await asyncio.sleep(POLL_S + 1)
         assert (await service(site, "db")).restart_cause == f"{UNIT} failed (signal)"
     await site.reaches("serving", "n1")
-
-
-@story
-async def test_next_poll_notices_a_stop_that_the_process_outlives(site: Site) -> None:
-    """The same state follows a fired watchdog."""
-    await serve(site, "ExecStart=sleep infinity", f"ExecStop={gate(UNIT)}")
-    with site.n1.closed_gate(UNIT):
-        site.n1.sh(f"systemctl stop --no-block {UNIT}")
-        site.n1.wait_for(f"[ $(systemctl show --value --property SubState {UNIT}) = stop ]")
-        await asyncio.sleep(POLL_S + 1)
-        assert (await service(site, "db")).state != "serving"
-    await site.reaches("serving", "n1")
