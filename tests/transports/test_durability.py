@@ -176,6 +176,6 @@ async def test_only_a_write_through_export_of_a_new_server_promises_it(world):
         assert not promises_write_through(port, name)
         async with world.exports._server(HEAD) as qmp:  # as if 0.4.0 had started it
             await qmp.execute("object-del", 5, id=WRITE_THROUGH)
-        await world.exports.end_paths(HEAD, EXPORT.extent, EXPORT.epoch)
+        await world.restarted().end_paths(HEAD, EXPORT.extent, EXPORT.epoch)
         assert not promises_write_through(port, EXPORT.name)
         await world.exports.stop_server(HEAD)

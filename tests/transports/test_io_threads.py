@@ -24,6 +24,7 @@ from vastskyd.model.errors import UnreachableError
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.ports.transport import Export
 from vastskyd.transports.nbd import epoll, io_threads, target
+from vastskyd.transports.nbd.qmp import Qmp
 from vastskyd.transports.nbd.target import QemuExports
 
 __all__ = ["world"]
@@ -64,6 +65,32 @@ async def test_each_disk_keeps_its_own_thread(world: QemuWorld) -> None:
     await world.exports.remove(HEAD, SECOND.extent)
     await add(world, SECOND, 1)
     assert [thread_of(world, FIRST), thread_of(world, SECOND)] == threads
+
+
+async def test_further_exports_of_a_disk_need_no_queries(world: QemuWorld, monkeypatch) -> None:
+    await add(world, FIRST, 0)
+    thread = thread_of(world, FIRST)
+    await world.exports.remove(HEAD, FIRST.extent)
+    await world.exports.add(FIRST, world.devices()[0])
+    await world.exports.remove(HEAD, FIRST.extent)
+    commands, execute = [], Qmp.execute
+
+    async def recorded(qmp, command, *arguments, **named):
+        commands.append(command)
+        return await execute(qmp, command, *arguments, **named)
+
+    monkeypatch.setattr(Qmp, "execute", recorded)
+    await world.exports.add(FIRST, world.devices()[0])
+    assert commands == ["qmp_capabilities", "blockdev-add", "block-export-add"]
+    assert thread_of(world, FIRST) == thread
+
+
+async def test_server_that_replaces_a_crashed_one_gets_its_own_threads(world: QemuWorld) -> None:
+    await add(world, FIRST, 0)
+    await add(world, SECOND, 1)
+    await world.crash(HEAD)
+    await add(world, SECOND, 1)
+    assert (thread_of(world, SECOND) != MAIN) == await has_threads()
 
 
 async def test_server_of_an_older_release_gets_threads_without_a_restart(world: QemuWorld) -> None:

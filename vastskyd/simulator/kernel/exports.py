@@ -27,7 +27,7 @@ ENDED_LOOK_S = 60.0
 DRAIN_TIMEOUT_S = 10.0
 END_PATHS_S = 3.0
 # The CPU time of vastskyd and QEMU 10 for one change among 360 exports, on a 2.0 GHz Xeon.
-_ADD_COST_S, _REMOVE_COST_S, _END_PATHS_COST_S = 0.011, 0.004, 0.006
+_ADD_COST_S, _REMOVE_COST_S, _END_PATHS_COST_S = 0.006, 0.004, 0.005
 
 
 def _is_slow(block: Block) -> bool:

@@ -55,6 +55,11 @@ def _disk_of(thread: str) -> str:
     return thread.partition("-")[2]
 
 
+def is_complete(version: object, wanted: str, existing: Sequence[str]) -> bool:
+    """Returns whether a server has the wanted thread, or can never get it."""
+    return not are_safe(version) or wanted in existing or len(existing) >= SERVER_MAX
+
+
 def may_create(wanted: str, existing: Sequence[str], on_host: int, host_max: int) -> bool:
     """Returns whether a server with the `existing` threads gets the wanted one.
 

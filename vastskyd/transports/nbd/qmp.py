@@ -75,9 +75,11 @@ class Qmp:
         request: dict[str, Any] = {"execute": command, "id": self._number}
         if arguments:
             request["arguments"] = {key.replace("_", "-"): arguments[key] for key in arguments}
+        # Without spaces, because QEMU reads its commands byte by byte.
+        line = json.dumps(request, separators=(",", ":")).encode() + b"\n"
         try:
             async with process_timeout(timeout_s, self.running_pid, _DRAINING_WAKEUPS_S):
-                self._writer.write(json.dumps(request).encode() + b"\n")
+                self._writer.write(line)
                 await self._writer.drain()
                 answer = await self._answer(self._number)
         except TimeoutError as error:

@@ -66,12 +66,17 @@ def own_socket(runtime_dir: Path, node: NodeId) -> Path:
 @dataclass
 class _Listing:
     """The exports of the server process `pid`, and the devices that it has open. If some exports
-    are `draining`, the devices are unknown, and the listing soon becomes outdated."""
+    are `draining`, the devices are unknown, and the listing soon becomes outdated.
+
+    `version` and `objects` are the answers to query-version and qom-list, None until needed.
+    """
 
     pid: int
     exports: dict[ExtentId, Export]
     draining: tuple[Export, ...]
     devices: dict[ExtentId, str]
+    version: object = None
+    objects: object = None
 
 
 class QemuExports:
@@ -289,7 +294,7 @@ class QemuExports:
                         if listing.draining:
                             await _delete_node(qmp, export.extent)  # left by an interrupted add
                         await open_device(qmp, add_node(export, device))
-                        await _add_export(qmp, export, device)
+                        await _add_export(qmp, listing, export, device)
                         listing.exports[export.extent] = export
                         listing.devices[export.extent] = device
             except NotFoundError as error:
@@ -297,10 +302,14 @@ class QemuExports:
 
     async def _ensure_thread(self, export: Export, wanted: str) -> None:
         """Creates the I/O thread, if the server and the limits allow it."""
-        async with self._server(export.head) as qmp:
-            version = await qmp.execute("query-version", QMP_TIMEOUT_S)
-            is_safe, existing = io_threads.are_safe(version), await _threads(qmp)
-        if not is_safe or wanted in existing or len(existing) >= io_threads.SERVER_MAX:
+        known = self._listings.get(export.head)
+        if known is None or None in (known.version, known.objects):
+            async with self._server(export.head) as qmp:
+                known = await self._listing(qmp, export.head)
+                known.version = await qmp.execute("query-version", QMP_TIMEOUT_S)
+                await _objects(qmp, known)
+        version, existing = known.version, io_threads.read_threads(known.objects)
+        if io_threads.is_complete(version, wanted, existing):
             return
         total = 0
         for other in self._running():
@@ -309,7 +318,9 @@ class QemuExports:
                     total += len(await _threads(qmp))
         if io_threads.may_create(wanted, existing, total, self._threads_max):
             async with self._server(export.head) as qmp:
-                await _require_no_hung_disk(qmp, await self._listing(qmp, export.head), export)
+                listing = await self._listing(qmp, export.head)
+                await _require_no_hung_disk(qmp, listing, export)
+                listing.objects = None
                 await _execute(qmp, io_threads.add_thread(wanted))
                 if qmp_commands.major_version(version) == epoll.MAJOR:
                     with self._changing(export.head):
@@ -369,7 +380,7 @@ class QemuExports:
                 except DeviceError as error:
                     raise BusyError(error.message, hint=error.hint) from error
                 device = (listing.devices or await _open_devices(qmp)).get(extent, "")
-                await _add_export(qmp, export, device, write_back=write_back)
+                await _add_export(qmp, listing, export, device, write_back=write_back)
 
     async def ended(self) -> NodeId:
         return await self._deaths.next()
@@ -423,10 +434,18 @@ async def _threads(qmp: Qmp) -> list[str]:
     return io_threads.read_threads(await qmp.execute("qom-list", QMP_TIMEOUT_S, path="/objects"))
 
 
-async def _add_export(qmp: Qmp, export: Export, device: str, *, write_back: bool = False) -> None:
+async def _objects(qmp: Qmp, listing: _Listing) -> object:
+    if listing.objects is None:
+        listing.objects = await qmp.execute("qom-list", QMP_TIMEOUT_S, path="/objects")
+    return listing.objects
+
+
+async def _add_export(
+    qmp: Qmp, listing: _Listing, export: Export, device: str, *, write_back: bool = False
+) -> None:
     """Adds the export. The thread is named each time, because a node returns to the main thread
     when its export is removed (block.c, bdrv_root_unref_child)."""
-    objects = await qmp.execute("qom-list", QMP_TIMEOUT_S, path="/objects")
+    objects = await _objects(qmp, listing)
     command = qmp_commands.add_export(export, write_back=write_back)
     command = qmp_commands.with_promise(command, objects)
     wanted = io_threads.thread_id(device, export.extent)
