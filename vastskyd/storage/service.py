@@ -75,6 +75,9 @@ _SCAN_PAUSE_S = 0.5
 _SCAN_FAILED_S = 5.0
 # A pass then leaves the remaining exports to the next, so that fences and reports do not wait.
 _EXPORTING_S = 5.0
+# It also ends after this many exports, and each further pass after twice as many. Heads then
+# connect while the host still adds exports.
+_EXPORTS_FIRST = 8
 # Clocks are rounded, so a short wait could otherwise become 0 and the loop would spin.
 _REST_MIN_S = 0.01
 
@@ -139,6 +142,7 @@ class StorageRole:
         # The disks that this pass leaves unchanged: they hang, or still have a stale export.
         self._blocked: set[DiskId] = set()
         self._removal_error = ""
+        self._exports_max = _EXPORTS_FIRST
         self._servers = ExportServers(self._exports, self._clock)
 
     @property
@@ -434,7 +438,7 @@ class StorageRole:
         await self._caches.converge(desired.extents, in_use, self._blocked)
         self._swap_problem = swap_problem(desired.extents, self._enrolled.all().values())
         end_s = self._clock.monotonic_s() + _EXPORTING_S
-        has_added = False
+        added, most, self._exports_max = 0, self._exports_max, _EXPORTS_FIRST
         for spec in sorted(desired.extents, key=attrgetter("volume")):  # like the other hosts
             device = devices.get(dm_name(spec))
             if spec.head is None or (spec.head, spec.id) in exported or device is None:
@@ -451,12 +455,13 @@ class StorageRole:
             export, disk = wanted_export(spec, spec.head), self._enrolled.get(spec.disk)
             with self._retried(f"export of {spec.id} to {spec.head}"):
                 await self._exports.add(export, device, unaligned=is_unaligned(spec, disk))
-                has_added = True
-                if self._clock.monotonic_s() >= end_s:
+                added += 1
+                if added >= most or self._clock.monotonic_s() >= end_s:
+                    self._exports_max = 2 * added
                     self._changed()
                     return
         if standby := self._servers.next_standby(s for s in outdated if s.head not in heads):
-            if not has_added:  # otherwise a head waits for the report
+            if not added:  # otherwise a head waits for the report
                 await self._servers.ensure_standby(standby)
             self._retry = True
             self._changed()
