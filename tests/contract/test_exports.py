@@ -8,6 +8,7 @@ import pytest
 from tests.contract.exports_world import WORLDS, ExportsWorld
 from tests.contract.nbd_fixtures import EXTENT1, EXTENT2, HEAD1, HEAD2, export
 from tests.waiting import HANG_LIMIT_S
+from vastskyd.model.device_names import write_back_name
 from vastskyd.model.errors import ConflictError, DeviceError, NotFoundError
 from vastskyd.ports.transport import Export
 
@@ -136,6 +137,27 @@ async def test_end_paths_closes_old_connections_and_accepts_new_ones(world: Expo
     assert await kept.alive()
     assert await reached(world, export())
     assert set(await world.exports.exports()) == {export(), export(extent=EXTENT2)}
+
+
+async def test_export_of_a_new_epoch_inherits_no_connection(world: ExportsWorld) -> None:
+    """Its first drain is omitted, even if the head and the name stay the same."""
+    await serve(world, export(epoch=1))
+    old = await world.connect(world.server(HEAD1), export().name)
+    assert old is not None
+    await world.exports.remove(HEAD1, EXTENT1)
+    await serve(world, export(epoch=2))
+    assert not await old.alive()
+    assert await reached(world, export(epoch=2))
+
+
+async def test_export_of_a_new_epoch_is_write_through(world: ExportsWorld) -> None:
+    await serve(world, export(epoch=1))
+    await world.exports.end_paths(HEAD1, EXTENT1, 1, write_back=True)
+    assert not await reached(world, export(epoch=1))
+    await world.exports.remove(HEAD1, EXTENT1)
+    await serve(world, export(epoch=2))
+    assert await reached(world, export(epoch=2))
+    assert await world.connect(world.server(HEAD1), write_back_name(export().name)) is None
 
 
 async def test_end_paths_requires_the_exported_epoch(world: ExportsWorld) -> None:

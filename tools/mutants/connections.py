@@ -7,7 +7,43 @@ _QUEUE_TESTS = "tests/transports/test_nbd_queue.py"
 
 _SATURATION = "tests/sim/test_saturation.py"
 
+_UNUSED = "vastskyd/storage/unused_exports.py"
+_FIRST_DRAIN = "tests/sim/test_first_drain.py"
+
 MUTANTS = (
+    mutant(
+        "drain-omitted-every-time",
+        "an export counts as unused after its head has connected",
+        _UNUSED,
+        ("        self._forget(extent)\n        return export", "        return export"),
+        f"{_FIRST_DRAIN}::test_only_the_first_request_of_each_epoch_drains_nothing",
+    ),
+    mutant(
+        "drain-omitted-after-a-server-restart",
+        "an export that is added again counts as unused",
+        _UNUSED,
+        (" and self._epochs.get(export.extent) == export.epoch:", ":"),
+        f"{_FIRST_DRAIN}::test_export_of_a_restarted_server_is_drained",
+    ),
+    mutant(
+        "drain-trusts-the-desired-state",
+        "an outdated desired state makes a used epoch look new",
+        _UNUSED,
+        (" and record.epoch < spec.epoch:", ":"),
+        f"{_FIRST_DRAIN}::test_epoch_of_an_earlier_daemon_is_drained[desired-state]",
+    ),
+    mutant(
+        "drain-trusts-the-disk",
+        "a reverted disk makes a used epoch look new",
+        _UNUSED,
+        (
+            "            if old is None or new is None",
+            "            if old is None and new is not None:\n"
+            "                self._begin_epoch(new)\n"
+            "            elif new is None",
+        ),
+        f"{_FIRST_DRAIN}::test_epoch_of_an_earlier_daemon_is_drained[disk]",
+    ),
     mutant(
         "connection-ignores-other-load",
         "a disk that other hosts keep busy loses its legs",

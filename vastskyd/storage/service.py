@@ -61,6 +61,7 @@ from vastskyd.storage.inventory import superblocks, with_storage
 from vastskyd.storage.latency_monitor import LatencyMonitor
 from vastskyd.storage.progress import measure_progress
 from vastskyd.storage.smart_monitor import SmartMonitor
+from vastskyd.storage.unused_exports import UnusedExports
 from vastskyd.storage.wiper import WIPE_CHUNK_BYTES, Wiper
 from vastskyd.storage.write_caches import WriteCaches
 
@@ -143,6 +144,7 @@ class StorageRole:
         self._blocked: set[DiskId] = set()
         self._removal_error = ""
         self._exports_max = _EXPORTS_FIRST
+        self._unused = UnusedExports(self._record)
         self._servers = ExportServers(self._exports, self._clock)
 
     @property
@@ -223,6 +225,7 @@ class StorageRole:
         # Fencing must not rely on an earlier reading of an extent's devices.
         specs, self._specs = self._specs, by_id(desired.extents)
         self._changes.marked.update(changed_keys(specs, self._specs))
+        self._unused.follow(specs, self._specs)
         before = await self._look()
         if self._converged == (desired, before) and not self._is_busy(desired):
             return self._with_disks(desired, self._last_report)
@@ -339,6 +342,8 @@ class StorageRole:
     ) -> None:
         """Cuts the head's old connections to the extent, so that it can connect again. The export
         itself names the head, so this works before a desired state is received."""
+        if self._unused.take(head, extent, epoch) and not write_back:
+            return  # a new export is write-through
         try:
             await self._exports.end_paths(head, extent, epoch, write_back=write_back)
         except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
@@ -455,6 +460,7 @@ class StorageRole:
             export, disk = wanted_export(spec, spec.head), self._enrolled.get(spec.disk)
             with self._retried(f"export of {spec.id} to {spec.head}"):
                 await self._exports.add(export, device, unaligned=is_unaligned(spec, disk))
+                self._unused.note_added(export)
                 added += 1
                 if added >= most or self._clock.monotonic_s() >= end_s:
                     self._exports_max = 2 * added

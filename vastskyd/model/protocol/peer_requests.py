@@ -79,9 +79,9 @@ class CompareHistory(Record):
 
 
 class EndPaths(Record):
-    """Head to storage host, before it reconnects to an extent: close the earlier connections, so
-    that none of their writes can still reach the disk. Answer: Done. BusyError: such writes are
-    still in flight.
+    """Head to storage host, before every connection to an extent, including the first: close the
+    earlier connections, so that none of their writes can still reach the disk. Answer: Done.
+    BusyError: such writes are still in flight.
     """
 
     ADDED: ClassVar[Mapping[str, int]] = {"terms": 6}
