@@ -27,8 +27,10 @@ PAUSE_S = 11.5
 class Stack:
     """Legs over devices of the world, with an array over them."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: World, segment: int = 5) -> None:
         self.world = world
+        self.segment = segment
+        self.uuid = device_names.array_uuid(VOLUME, segment)
         self.paths: list[str] = []
         self.legs: list[str] = []
         self.array = ""
@@ -40,7 +42,7 @@ class Stack:
             await self.map_leg(len(self.legs) - 1)
 
     def name(self, index: int) -> LegName:
-        return LegName(VOLUME, 5, ExtentId(f"{index:016x}"), 1)
+        return LegName(VOLUME, self.segment, ExtentId(f"{self.segment - 5:08x}{index:08x}"), 1)
 
     async def map_leg(self, index: int) -> None:
         name = self.name(index)
@@ -50,11 +52,18 @@ class Stack:
     async def create(self, count: int, copies: int) -> None:
         await self.add_legs(count)
         md = self.world.kernel.md
-        self.array = await md.create(UUID, NAME, tuple(self.legs), copies, SIZE)
+        self.array = await md.create(self.uuid, NAME, tuple(self.legs), copies, SIZE)
 
     async def assemble(self, *indexes: int) -> None:
         legs = tuple(self.legs[index] for index in indexes)
-        self.array = await self.world.kernel.md.assemble(UUID, NAME, legs)
+        self.array = await self.world.kernel.md.assemble(self.uuid, NAME, legs)
+
+    async def leave_stopped(self, count: int, content: bytes = BLOCK) -> None:
+        """Leaves `count` equal legs of a stopped array that begins with `content`."""
+        await self.create(count, count)
+        await self.world.kernel.md.make_writable(self.array)
+        await self.world.write(self.array, 0, content)
+        await self.world.kernel.md.stop(self.array)
 
     async def shown(self) -> MdArray | None:
         arrays = await self.world.kernel.md.arrays()

@@ -5,7 +5,8 @@ SUITES = {
     "md": (
         "contract/test_md.py contract/test_md_held_io.py",
         "contract/test_flushes.py contract/test_md_resize.py contract/test_md_bad_blocks.py"
-        " contract/test_md_portable.py",
+        " contract/test_md_portable.py contract/test_md_assembly.py"
+        " contract/test_md_plain_start.py",
     ),
     "parity": ("contract/test_md_parity.py", "contract/test_md_windows.py"),
     "dm": (

@@ -84,6 +84,15 @@ async def test_a_stack_as_udev_sees_it(world: World) -> None:
         assert real(each) == each
 
 
+async def test_an_assembled_array_is_left_alone(world: World) -> None:
+    stack = Stack(world)
+    await stack.leave_stopped(2)
+    await stack.assemble(0, 1)
+    await aside("udevadm settle")
+    await assert_left_alone(stack.array)
+    assert "DEVLINKS" not in await properties(stack.array)
+
+
 async def test_a_snapshot_as_udev_sees_it(world: World) -> None:
     """What is on it has the UUIDs of what is on its volume, which alone is found by them. It can be
     mounted beside the volume, and needs no recovery."""

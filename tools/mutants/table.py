@@ -2,6 +2,7 @@
 
 from tools.mutants import (
     ages,
+    assembly,
     backups,
     caches,
     callers,
@@ -56,6 +57,7 @@ MUTANTS = (
     *fenced_users.MUTANTS,
     *floating_addresses.MUTANTS,
     *durability.MUTANTS,
+    *assembly.MUTANTS,
     *caches.MUTANTS,
     *backups.MUTANTS,
     *disks.MUTANTS,

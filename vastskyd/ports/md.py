@@ -134,7 +134,10 @@ class Md(Protocol):
     async def assemble(self, uuid: str, name: str, legs: tuple[str, ...]) -> str:
         """Assembles the array from these legs and no others, even if some are missing, and returns
         its path /dev/mdN. md leaves out legs that are out of date. The array is read-only until
-        make_writable."""
+        make_writable.
+
+        Arrays whose legs all have equal, complete metadata are assembled concurrently. If md then
+        refuses one of those legs, the call fails, and only the next one leaves that leg out."""
 
     async def set_uuid(self, uuid: str, legs: tuple[str, ...]) -> None:
         """Gives the members of a stopped array this UUID. A journal loses its entries, whose

@@ -1,8 +1,8 @@
 """Manages the md arrays of segments.
 
-mdadm creates and assembles raid1 arrays and adds their legs again, always with explicit devices and
-vastskyd's own configuration. Everything else goes through sysfs. md sleeps when it has to write a
-superblock to a leg that queues I/O, so every call has a timeout.
+mdadm creates raid1 arrays, assembles those that plain_start.py declines, and adds their legs again,
+always with explicit devices and vastskyd's own configuration. Everything else goes through sysfs.
+md sleeps when it has to write a superblock to a leg that queues I/O, so every call has a timeout.
 """
 
 import asyncio
@@ -40,6 +40,7 @@ from vastskyd.kernel.md.array_calls import (
     READ_TIMEOUT_S,
     translate_errors,
 )
+from vastskyd.kernel.md.plain_start import PlainStarts
 from vastskyd.kernel.md.repairs import Repairs
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.device_names import parse_array_uuid
@@ -81,6 +82,7 @@ class LinuxMd(Repairs):
         # Held from choosing a free number until the array with that number exists.
         self._numbering = asyncio.Lock()
         self._starting: set[str] = set()
+        self._plain = PlainStarts(calls, MDADM_TIMEOUT_S)
         # Two legs that may each be failed may be too many together.
         self._failing = weakref.WeakValueDictionary[str, asyncio.Lock]()
         self._releasing: set[asyncio.Task[None]] = set()
@@ -132,11 +134,14 @@ class LinuxMd(Repairs):
         return await self._calls.call(partial(act, legs), CALL_TIMEOUT_S, what, exclusive_key=what)
 
     async def assemble(self, uuid: str, name: str, legs: tuple[str, ...]) -> str:
+        self._plain.require_idle(uuid, name)
         if (have := await self._with_uuid(uuid)) is not None:
             return have.device
         with_log = await self._prepare(legs, with_log=_has_log(uuid))
         if not self.supports_bad_block_logs():
             legs = await self._fit_to_large_pages(legs)
+        if device := await self._plain.attempt(uuid, name, legs, with_log=with_log):
+            return device
         how = ["--assemble", f"--uuid={mdadm.uuid(uuid)}", "--readonly", "--run", "--quiet"]
         return await self._make(how, list(legs), with_log=with_log)
 

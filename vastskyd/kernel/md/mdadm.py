@@ -3,7 +3,7 @@
 import contextlib
 import itertools
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 
@@ -19,20 +19,25 @@ CONFIG = Path("/run/vastsky/mdadm.conf")
 # is_devname_numbered). Both accept /dev/md/N for any N (mdopen.c, create_mddev), but then wait for
 # that link, which udev does not create for our arrays.
 NAMES = Path("/dev/md")
+MAP = Path("/run/mdadm/map")
 _commands = itertools.count()
 
 # Our arrays are numbered from here. Users begin at 0, mdadm at 127, and the kernel, for named
 # arrays, at 512; an older vastskyd counted down from 511.
 _FROM = 1024
 # mdadm's map file keeps the number of a stopped array until mdadm reuses it, and mdadm refuses to
-# assemble that array while another has the number (Assemble.c). Parity arrays are started without
-# mdadm, so they get other numbers.
+# assemble that array while another has the number (Assemble.c). Arrays that are started without
+# mdadm therefore get other numbers.
+PLAIN_OFFSET = 1 << 15
 PARITY_OFFSET = 1 << 16
 FILTER_OFFSET = 1 << 17
 _END = 1 << 20  # MINORBITS in include/linux/kdev_t.h
 _BEFORE = range(128, 512)
 # Held in the call worker while the array of an alignment filter is incomplete.
 STARTING_FILTER = threading.Lock()
+# The kernel names of the raid1 arrays that threads of the call worker are starting.
+_reserved: set[str] = set()
+_reserving = threading.Lock()
 
 
 def config(*, with_log: bool = False) -> str:
@@ -53,13 +58,31 @@ def uuid(digits: str) -> str:
     return ":".join(digits[at : at + 8] for at in range(0, 32, 8))
 
 
-def free_number(offset: int = 0) -> int:
-    taken = set(sysfs.names(sysfs.BLOCK))
+def free_number(offset: int = 0, avoided: Iterable[str] = ()) -> int:
+    taken = {*sysfs.names(sysfs.BLOCK), *avoided}
     for number in range(_FROM + offset, _END):
         # The unit of a stopped array would act on its successor.
         if f"md{number}" not in taken and not windows.is_moving(f"md{number}"):
             return number
     raise DeviceError("no md device number is free")
+
+
+@contextmanager
+def reserved(offset: int) -> Iterator[str]:
+    """Provides a free kernel name, which no other thread gets even if its array is stopped.
+
+    It avoids the names in the map file, because mdadm lists all running arrays there whenever it
+    rebuilds that file (mapfile.c, RebuildMap).
+    """
+    with _reserving:
+        mapped = (line.partition(" ")[0] for line in (sysfs.attribute(MAP) or "").splitlines())
+        name = f"md{free_number(offset, (*_reserved, *mapped))}"
+        _reserved.add(name)
+    try:
+        yield name
+    finally:
+        with _reserving:
+            _reserved.remove(name)
 
 
 def named(number: int) -> AbstractContextManager[str]:
@@ -94,6 +117,7 @@ def unmade() -> tuple[str, ...]:
             name
             for name in sysfs.names(sysfs.BLOCK)
             if (_number(name) >= _FROM or _number(name) in _BEFORE)
+            and name not in _reserved
             and sysfs.attribute(attributes.directory(name) / "array_state") == "inactive"
             and not attributes.members_of(name)
         )

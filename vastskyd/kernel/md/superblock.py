@@ -40,6 +40,8 @@ _CORRECTED_SECTORS = slice(164, 168)
 _DEVICE_UUID = slice(168, 184)
 # The per-device flags and bad block log, which a new leg must not inherit.
 _OF_THE_LEG = slice(184, 192)
+_FLAGS_AT = 184
+_WRITE_MOSTLY = 1
 _CHECKSUM = struct.Struct("<I")
 _CHECKSUM_AT = 216
 _LOGICAL_BLOCK_SIZE = slice(224, 228)
@@ -170,6 +172,29 @@ def parity_member(block: bytes, uuid: str) -> ParityMember | None:
     return ParityMember(
         found.number, whole.in_array, slots, slots - _PARITY_LEGS[level], state(block)
     )
+
+
+def plain_slot(block: bytes, uuid: str) -> int | None:
+    """Returns the slot of a complete leg of this raid1 array, which has a bitmap.
+
+    Returns None for any other feature: a rebuild, a replacement, a reshape, logged bad blocks, or
+    one that is unknown here. Of the leg's flags, only write-mostly is accepted.
+    """
+    found = details(block)
+    if found is None or block[_SET_UUID].hex() != uuid or not is_intact(block):
+        return None
+    _, _, _, level, _, _, _, slots = _ARRAY.unpack_from(block, _ARRAY_AT)
+    if level != 1 or _HEAD.unpack_from(block)[2] != _FEATURE_BITMAP:
+        return None
+    if block[_FLAGS_AT] & ~_WRITE_MOSTLY or found.number not in found.places:
+        return None
+    slot = state(block).roles[found.number]
+    return slot if slot < slots else None
+
+
+def array_part(block: bytes) -> bytes:
+    """Returns the array's identity, features and geometry, which are equal on all its legs."""
+    return block[:_DATA_OFFSET_AT]
 
 
 def is_intact(block: bytes) -> bool:

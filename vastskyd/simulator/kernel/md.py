@@ -22,9 +22,9 @@ from vastskyd.ports.md import (
     Superblock,
 )
 from vastskyd.simulator.faults import Door
-from vastskyd.simulator.kernel import rewrites
+from vastskyd.simulator.kernel import md_assembly, rewrites
 from vastskyd.simulator.kernel.array import DATA_GRAIN, FakeArray
-from vastskyd.simulator.kernel.array_members import LegBitmap, LegSuper, Member
+from vastskyd.simulator.kernel.array_members import Member
 from vastskyd.simulator.kernel.blocks import (
     CALL_TIMEOUT_S,
     Bio,
@@ -38,10 +38,7 @@ from vastskyd.simulator.kernel.blocks import (
 )
 from vastskyd.simulator.kernel.devicemapper.device import DmBlock
 from vastskyd.simulator.kernel.md_metadata import (
-    FoundLeg,
     adopt_bitmap,
-    find_legs,
-    is_fresh,
     knows,
     merge_bitmaps,
     read_super,
@@ -50,10 +47,8 @@ from vastskyd.simulator.kernel.md_metadata import (
 )
 from vastskyd.simulator.kernel.parity import ParityArray
 from vastskyd.simulator.kernel.raid1 import (
-    BITMAP_GRAIN,
     Raid1Array,
     bad_ranges,
-    overwritten,
     reread,
 )
 
@@ -70,6 +65,7 @@ class FakeMd:
         self._kernel = kernel
         self._door = door
         self._making = asyncio.Lock()
+        self._plain = md_assembly.PlainStarts(kernel, door)
 
     async def _change(self, array: FakeArray, what: str, work: Coroutine[Any, Any, T]) -> T:
         """Makes a change, unless an earlier, abandoned one is still in progress."""
@@ -128,7 +124,7 @@ class FakeMd:
 
     async def _create(self, new: Callable[[str], FakeArray], blocks: list[Block]) -> str:
         """Writes the superblocks to all legs before the kernel shows an array, as mdadm does."""
-        name = self._free_name()
+        name = md_assembly.free_name(self._kernel)
         self._kernel.blocks[name] = Block(self._kernel, name, 0)
         array = new(name)
         for slot, block in enumerate(blocks):
@@ -146,18 +142,16 @@ class FakeMd:
         self._kernel.notify()
         return array.path
 
-    def _free_name(self) -> str:
-        number = 1024
-        while f"md{number}" in self._kernel.blocks:
-            number += 1
-        return f"md{number}"
-
     async def assemble(self, uuid: str, name: str, legs: tuple[str, ...]) -> str:
         async with self._door.step("md.assemble"):
+            if uuid in self._plain.starting:
+                raise BusyError(f"an earlier attempt to assemble {name} has not completed")
             if (running := self._by_uuid(uuid)) is not None:
                 return running.path
             blocks = [self._kernel.find(leg) for leg in legs]
-            work = self._assemble(uuid, name, blocks)
+            if device := await self._plain.attempt(uuid, name, blocks):
+                return device
+            work = md_assembly.assemble(self._kernel, uuid, name, blocks)
             return await self._make(f"assemble {name}", work)
 
     async def set_uuid(self, uuid: str, legs: tuple[str, ...]) -> None:
@@ -181,63 +175,8 @@ class FakeMd:
     async def discard_incomplete(self) -> None:
         async with self._door.step("md.discard_incomplete"), self._making:
             for array in self._all():
-                if not array.running and not array.members:
+                if not (array.running or array.members or array.uuid in self._plain.starting):
                     await self._stop(array)
-
-    async def _assemble(self, uuid: str, name: str, blocks: list[Block]) -> str:
-        found = await find_legs(uuid, blocks)
-        if not found:
-            raise DeviceError(f"{name}: no leg has a superblock of the array")
-        freshest = max(found, key=lambda leg: leg.super.events).super
-        accepted = [leg for leg in found if is_fresh(leg.super, freshest)]
-        first = next((leg for leg in accepted if not leg.super.recovering), None)
-        if first is None:
-            raise DeviceError(f"{name}: not enough legs to start the array")
-        bitmap = await first.block.submit(Bio(Op.READ_META, BITMAP_GRAIN))
-        if not isinstance(bitmap, LegBitmap):
-            raise DeviceError(f"{name}: {first.block.name} has no bitmap")
-        array = Raid1Array(
-            self._kernel, self._free_name(), uuid, freshest.size_bytes, freshest.copies
-        )
-        array.clean = freshest.clean
-        array.bits = bitmap.bits
-        array.events_cleared = min(bitmap.events_cleared, freshest.events)
-        array.need_resync = 0 if freshest.clean else bitmap.bits
-        await self._bind(array, accepted, freshest)
-        array.needed = bitmap.bits if array.degraded() else 0
-        for member in array.members:
-            if member.state is MemberState.RECOVERING:
-                member.todo = bitmap.bits if member.by_bitmap else array.all_bits()
-        array.running = True
-        self._kernel.notify()
-        return array.path
-
-    async def _bind(self, array: FakeArray, legs: list[FoundLeg], freshest: LegSuper) -> None:
-        """Gives the legs to a new array one by one. A killed mdadm leaves it inactive."""
-        slots = dict(freshest.roles)
-        array.events = freshest.events
-        array.running = False
-        self._kernel.blocks[array.name] = array
-        healed = await overwritten([(leg.block, leg.super) for leg in legs])
-        for leg in legs:
-            bad = leg.super.bad - healed
-            await self._kernel.rcu_grace()
-            if self._kernel.blocks.get(array.name) is not array:
-                raise DeviceError(f"{array.name} was stopped while it was being assembled")
-            if leg.block.users:
-                continue  # another mdadm was faster: the kernel gives a device to one array only
-            state = MemberState.RECOVERING if leg.super.recovering else MemberState.IN_SYNC
-            array.join(
-                Member(
-                    leg.block, leg.super.member, slots[leg.super.member], state,
-                    by_bitmap=leg.super.by_bitmap, write_mostly=leg.super.write_mostly,
-                    bad=bad, marked=bad & leg.super.marked,
-                )
-            )  # fmt: skip
-        if len(array.in_sync()) < array.data_legs:
-            array.abandon()
-            del self._kernel.blocks[array.name]
-            raise DeviceError(f"{array.name}: not enough legs to start the array")
 
     async def superblock(self, leg: str) -> Superblock | None:
         async with self._door.step("md.superblock"):

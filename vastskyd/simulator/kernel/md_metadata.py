@@ -73,6 +73,20 @@ def is_fresh(leg: LegSuper, freshest: LegSuper) -> bool:
     )
 
 
+async def plain_legs(uuid: str, blocks: list[Block]) -> list[FoundLeg]:
+    """Returns the legs by slot, or nothing unless kernel/md/plain_start.py would start them."""
+    by_slot, contents = {}, set()
+    for block in blocks:
+        found = await read_super(block)
+        if found is None or found.array_uuid != uuid or found.recovering or found.bad:
+            return []
+        by_slot[dict(found.roles).get(found.member, -1)] = FoundLeg(block, found)
+        contents.add((found.size_bytes, found.copies, found.events, found.clean, found.roles))
+    if len(contents) != 1 or len(by_slot) != len(blocks) or -1 in by_slot:
+        return []
+    return [by_slot[slot] for slot in sorted(by_slot)]
+
+
 def knows(array: Raid1Array, leg: LegSuper) -> bool:
     """Returns whether the bitmap has all grains that the leg lacks."""
     slot = dict(leg.roles).get(leg.member)

@@ -17,6 +17,7 @@ from vastskyd.simulator.kernel.journal import (
     read_journal_super,
 )
 from vastskyd.simulator.kernel.md import FakeMd
+from vastskyd.simulator.kernel.md_assembly import bind, free_name
 from vastskyd.simulator.kernel.md_metadata import FoundLeg, find_legs
 from vastskyd.simulator.kernel.parity import PARITY_LEGS, ParityArray
 
@@ -129,9 +130,11 @@ class FakeParityMd(FakeMd):
         state = log.array
         journal = Journal(device, state.array_uuid, log.tail)
         geometry = ParityGeometry(state.level, state.copies, state.size_bytes)
-        array = ParityArray(self._kernel, self._free_name(), state.array_uuid, geometry, journal)
+        array = ParityArray(
+            self._kernel, free_name(self._kernel), state.array_uuid, geometry, journal
+        )
         array.need_resync = 0 if state.clean else array.all_bits()
-        await self._bind(array, legs, state)
+        await bind(self._kernel, array, legs, state)
         journal.open(array.label)
         await asyncio.shield(self._kernel.spawn(self._start(array)))
         return array.path
