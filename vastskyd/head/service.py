@@ -130,7 +130,7 @@ class HeadRole:
         self._exports = UseExports(kernel.use_servers, clock, self._wake)
         self._bases: dict[VolumeId, ObservedVolume] = {}
         self._waits, self._blocked = LegWaits(), BlockedVolumes(kernel, clock, self._wake)
-        self._assemblies = Assemblies(self._waits)
+        self._assemblies = Assemblies(self._waits, kernel)
         self._deferrals = Deferrals()
         self._unmapping = Unmapping(kernel, self._server)
         self._syncs = SyncSettings(kernel.md, clock)

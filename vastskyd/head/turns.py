@@ -17,7 +17,10 @@ from vastskyd.model.state.reported_state import VolumeCondition, VolumeStatus
 from vastskyd.ports.host import Kernel
 from vastskyd.ports.tasks import cancel_all
 
-ASSEMBLED_AT_ONCE = 4
+# An assembly mostly waits for RCU grace periods, which concurrent ones share. But it also causes
+# work for udev: with 32 on one CPU, the first volume took almost twice as long as with 4.
+_ASSEMBLED_PER_CPU = 4
+_ASSEMBLED_MAX = 32
 # A batch that takes longer may be waiting for a hung disk, and no longer counts.
 _BATCH_S = 5.0
 # Volumes that are requested this much later do not extend an earlier one's time limits.
@@ -84,8 +87,10 @@ class Turn:
 class Assemblies:
     """`turns` has the volumes that are being assembled, in order of arrival."""
 
-    def __init__(self, waits: LegWaits) -> None:
+    def __init__(self, waits: LegWaits, kernel: Kernel) -> None:
         self._waits = waits
+        self._kernel = kernel
+        self._is_first_done = False  # since `turns` was last empty
         self.turns: dict[VolumeId, Turn] = {}
 
     def passed_s(self, volume: VolumeId) -> float:
@@ -114,6 +119,8 @@ class Assemblies:
                     ready.add(volume)
             elif (ended := self.turns.pop(volume, None)) and volume in observed.volumes:
                 self._advance(ended, ended.stage + 1, now_s)
+                self._is_first_done = True
+        self._is_first_done &= bool(self.turns)
         postponed, changed = self._postponed(ready, running, now_s), {}
         for volume, status in statuses.items():
             actions, message = plans[volume].actions, status.message
@@ -139,7 +146,9 @@ class Assemblies:
 
     def _free(self, running: Container[VolumeId], now_s: float) -> int:
         taken = [v for v, t in self.turns.items() if v in running and now_s < t.batch_s + _BATCH_S]
-        return max(0, ASSEMBLED_AT_ONCE - len(taken))
+        # Until the first volume is ready, only one CPU counts: all share this event loop.
+        cpus = self._kernel.cpu_count() if self._is_first_done else 1
+        return max(0, min(_ASSEMBLED_MAX, _ASSEMBLED_PER_CPU * cpus) - len(taken))
 
     def _advance(self, advanced: Turn, stage: int, now_s: float) -> None:
         """Only a volume's new stages count, so that every wait ends."""

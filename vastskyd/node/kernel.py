@@ -1,5 +1,6 @@
 """Combines the parts of this host's kernel interface. Implements ports.Kernel."""
 
+import os
 import re
 from collections.abc import Mapping
 from pathlib import Path
@@ -62,6 +63,9 @@ class HostKernel:
 
     def boot_id(self) -> str:
         return _BOOT_ID.read_text(encoding="ascii").strip()
+
+    def cpu_count(self) -> int:
+        return len(os.sched_getaffinity(0))
 
     async def wait_change(self, timeout_s: float) -> bool:
         return await self._events.wait(timeout_s)

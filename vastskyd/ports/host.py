@@ -57,6 +57,9 @@ class Kernel(Protocol):
 
     def boot_id(self) -> str: ...
 
+    def cpu_count(self) -> int:
+        """Returns the number of CPUs that vastskyd may use."""
+
     async def wait_change(self, timeout_s: float) -> bool:
         """Waits until a device changes: a device-mapper event, a dead connection, a change in md's
         sysfs or a block uevent. Returns False after `timeout_s` without one. Changes since the last

@@ -248,6 +248,7 @@ class KernelState:
         self.has_links = True  # until the end of a shutdown
         self.servers: set[str] = set()  # the users of devices that cannot be killed
         self.stopping_units = 0  # of other software
+        self.cpu_count = 1
         self.has_raid456 = True
         self.has_large_pages = False
         self.has_dm_integrity = True

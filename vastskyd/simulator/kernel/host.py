@@ -322,6 +322,9 @@ class FakeKernel:
         self._activity = now
         return {path: now[path] for path in now if before.get(path) != now[path]}
 
+    def cpu_count(self) -> int:
+        return self._state.cpu_count
+
     def queue_problem(self) -> str:
         return ""  # simulated devices have no queue settings
 
