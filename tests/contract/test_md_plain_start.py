@@ -57,7 +57,8 @@ async def test_array_is_the_one_that_mdadm_would_start(world, is_dirty):
         await stack.assemble(*legs)
         assert is_plain(stack)
         plain = await description(stack)
-        assert ("resync_start:none" not in plain) == is_dirty
+        # A single leg needs no resync (raid1_run in drivers/md/raid1.c).
+        assert ("resync_start:none" not in plain) == (is_dirty and len(legs) > 1)
         assert ("write_mostly" in plain) == (1 in legs)
         await world.settle_udev()
         await md.stop(stack.array)
