@@ -1,5 +1,6 @@
 """Compares arrays that start through sysfs with those of mdadm. Only real kernels have both."""
 
+import asyncio
 import os
 from unittest.mock import AsyncMock, patch
 
@@ -8,7 +9,7 @@ from msgspec.structs import replace
 
 from tests.contract.lab_world import ARRAYS_FROM, aside
 from tests.contract.md_fixtures import BLOCK, Stack
-from vastskyd.kernel.md import mdadm, superblock
+from vastskyd.kernel.md import array_calls, mdadm, superblock
 from vastskyd.kernel.md.plain_start import PlainStarts
 from vastskyd.ports.md import MemberState
 
@@ -112,3 +113,13 @@ async def test_number_in_the_map_file_is_not_reused(world):
     assert other.array != first.array
     await assemble_with_mdadm(first, 0)
     assert await world.read(first.array, 0, len(BLOCK)) == BLOCK
+
+
+async def test_array_of_a_start_that_was_killed_before_its_first_leg_is_discarded(world):
+    name = f"md{mdadm.free_number(mdadm.PLAIN_OFFSET)}"
+    await asyncio.to_thread(array_calls.allocate, name, "1.2")
+    await world.settle_udev()
+    shown = await aside(f"cd /sys/block/{name}/md && cat array_state metadata_version")
+    assert shown.split() == ["clear", "1.2"]
+    await world.kernel.md.discard_incomplete()
+    await aside(f"timeout 30 sh -c 'while test -e /sys/block/{name}; do sleep 0.05; done'")

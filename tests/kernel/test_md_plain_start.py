@@ -4,14 +4,14 @@ import errno
 import os
 import struct
 from pathlib import Path
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from tests.kernel.calls_here import CallsHere
 from tests.kernel.device_fixtures import CAPTURED, UUID
 from vastskyd.kernel import direct_io, sysfs
-from vastskyd.kernel.md import array_calls, attributes, mdadm, plain_start, superblock
+from vastskyd.kernel.md import array_calls, attributes, busy, mdadm, plain_start, superblock
 from vastskyd.kernel.md.arrays import LinuxMd
 from vastskyd.model.errors import BusyError, DeviceError
 
@@ -156,6 +156,40 @@ def test_array_without_its_bitmap_is_stopped(host: Host) -> None:
     assert host.steps[-1] == f"stop /dev/{ARRAY}"
 
 
+@pytest.mark.parametrize(("code", "is_left"), [(errno.EBUSY, True), (errno.ENOENT, False)])
+def test_error_names_an_array_that_is_left(host, monkeypatch, code: int, is_left: bool) -> None:
+    monkeypatch.setattr(array_calls, "stop", Mock(side_effect=OSError(code, os.strerror(code))))
+    monkeypatch.setattr(busy, "TIMEOUT_S", 0)
+    host.kicked = {"b"}
+    with pytest.raises(DeviceError, match="left out the leg") as raised:
+        host.start()
+    assert (f"/dev/{ARRAY} could not be stopped" in raised.value.message) == is_left
+
+
+@pytest.mark.parametrize(
+    ("refused", "steps"), [("1.2", [ARRAY, f"stop /dev/{ARRAY}"]), (ARRAY, [])]
+)
+def test_failed_allocation_stops_only_its_own_array(host: Host, refused: str, steps) -> None:
+    host.refused = {refused}
+    assert (host.start(), host.steps) == (None, steps)
+
+
+def test_allocated_array_is_incomplete_unless_a_start_has_reserved_it(host, monkeypatch) -> None:
+    monkeypatch.setattr(attributes, "directory", lambda name: sysfs.BLOCK / name / "md")
+
+    def allocate(name: str, version: str) -> None:
+        attributes.directory(name).mkdir(parents=True)
+        (attributes.directory(name) / "array_state").write_text("clear\n")
+        (attributes.directory(name) / "metadata_version").write_text(f"{version}\n")
+
+    allocate("md33791", "1.2")
+    allocate("md33793", "none")  # as after a stop
+    with mdadm.reserved(mdadm.PLAIN_OFFSET) as name:
+        allocate(name, "1.2")
+        assert mdadm.unmade() == ()
+    assert mdadm.unmade() == (ARRAY,)
+
+
 def test_names_of_other_starts_and_of_the_map_file_are_avoided(host: Host) -> None:
     mdadm.MAP.write_text(f"md33793 1.2 {mdadm.uuid(UUID)} /dev/md/v-5\n")
     with mdadm.reserved(mdadm.PLAIN_OFFSET) as other:
@@ -187,3 +221,12 @@ async def test_no_superblock_is_rewritten_during_an_earlier_start(host, md, monk
     with pytest.raises(BusyError):
         await md.assemble(UUID, "v-5", host.legs)
     assert not md._prepare.called
+
+
+@pytest.mark.parametrize("method", ["set_uuid", "merge_bitmaps"])
+async def test_no_other_metadata_is_written_during_a_start(host, md, monkeypatch, method) -> None:
+    monkeypatch.setattr(CallsHere, "at_work", lambda _, key: key == f"md:{UUID}")
+    monkeypatch.setattr(CallsHere, "call", AsyncMock())
+    with pytest.raises(BusyError):
+        await getattr(md, method)(UUID, host.legs)
+    assert not CallsHere.call.called

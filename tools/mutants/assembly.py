@@ -49,6 +49,20 @@ MUTANTS = (
         f"{_TESTS}::test_no_superblock_is_rewritten_during_an_earlier_start",
     ),
     mutant(
+        "plain-start-keeps-a-hanging-leg",
+        "a leg that hangs during a start keeps its volume from starting",
+        "vastskyd/head/planning/layouts/md_arrays.py",
+        ("            release_failed_legs(draft, segment)\n", ""),
+        "tests/sim/test_hanging_assembly.py",
+    ),
+    mutant(
+        "plain-start-is-discarded",
+        "the array of a start in progress is stopped as incomplete",
+        "vastskyd/kernel/md/mdadm.py",
+        ("            and name not in _reserved\n", ""),
+        f"{_TESTS}::test_allocated_array_is_incomplete_unless_a_start_has_reserved_it",
+    ),
+    mutant(
         "plain-start-reuses-a-mapped-name",
         "mdadm refuses an array whose former number another array has",
         "vastskyd/kernel/md/mdadm.py",

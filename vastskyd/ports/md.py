@@ -137,7 +137,9 @@ class Md(Protocol):
         make_writable.
 
         Arrays whose legs all have equal, complete metadata are assembled concurrently. If md then
-        refuses one of those legs, the call fails, and only the next one leaves that leg out."""
+        refuses one of those legs, the call fails, and only the next one leaves that leg out. If the
+        array cannot be stopped then, the error says so, and the array may stay read-only without
+        that leg. Callers must check its members before make_writable, as `is_complete` does."""
 
     async def set_uuid(self, uuid: str, legs: tuple[str, ...]) -> None:
         """Gives the members of a stopped array this UUID. A journal loses its entries, whose

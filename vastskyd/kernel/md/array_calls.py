@@ -12,6 +12,7 @@ from vastskyd.kernel import sysfs
 from vastskyd.kernel.call_client import Calls
 from vastskyd.kernel.md import (
     attributes,
+    busy,
 )
 from vastskyd.model.errors import BusyError, DeviceError
 
@@ -22,6 +23,7 @@ READ_TIMEOUT_S = 5.0
 _NEW_ARRAY = Path("/sys/module/md_mod/parameters/new_array")
 # Number 0x32 of md (major 9) in include/uapi/linux/raid/md_u.h.
 _STOP_ARRAY = 0x932
+_GONE = (errno.ENOENT, errno.ENODEV, errno.ENXIO)
 
 
 class ArrayCalls:
@@ -68,7 +70,7 @@ def translate_errors(what: str, act: Callable[[], T]) -> T | None:
     try:
         return act()
     except OSError as error:
-        if error.errno in (errno.ENOENT, errno.ENODEV, errno.ENXIO):
+        if error.errno in _GONE:
             return None
         if error.errno == errno.EBUSY:
             raise BusyError(f"md: {what}: it is in use") from error
@@ -78,7 +80,21 @@ def translate_errors(what: str, act: Callable[[], T]) -> T | None:
 def allocate(array: str, metadata_version: str) -> None:
     """Creates an array without members. `array` is its kernel name."""
     sysfs.write_attribute(_NEW_ARRAY, array)
-    sysfs.write_attribute(attributes.directory(array) / "metadata_version", metadata_version)
+    try:
+        sysfs.write_attribute(attributes.directory(array) / "metadata_version", metadata_version)
+    except OSError as error:
+        stop_after(error, array)
+        raise
+
+
+def stop_after(failure: BaseException, array: str) -> None:
+    """Stops an array whose start has failed. If it remains, the DeviceError names both failures."""
+    try:
+        busy.retry(partial(stop, f"/dev/{array}"))
+    except OSError as error:
+        if error.errno not in _GONE:
+            message = f"{failure}; /dev/{array} could not be stopped: {error.strerror}"
+            raise DeviceError(message, hint="see `journalctl -k`") from failure
 
 
 def stop(device: str) -> None:

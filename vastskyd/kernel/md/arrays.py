@@ -159,9 +159,11 @@ class LinuxMd(Repairs):
         return with_log and await self._rewrite(bad_blocks.prepare, legs)
 
     async def set_uuid(self, uuid: str, legs: tuple[str, ...]) -> None:
+        self._plain.require_idle(uuid, ", ".join(legs))
         await self._rewrite(partial(identity.set_uuid, uuid), legs)
 
     async def merge_bitmaps(self, uuid: str, legs: tuple[str, ...]) -> tuple[str, ...]:
+        self._plain.require_idle(uuid, ", ".join(legs))
         if await self._with_uuid(uuid) is not None:
             return legs
         act = partial(lost_writes.merge_bitmaps, uuid, legs)

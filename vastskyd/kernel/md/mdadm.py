@@ -112,15 +112,24 @@ def _link(text: str, array: str) -> Iterator[str]:
 
 def unmade() -> tuple[str, ...]:
     """Returns arrays without a leg, among the numbers that only vastskyd uses."""
-    with STARTING_FILTER:
+    with STARTING_FILTER, _reserving:
         return tuple(
             name
             for name in sysfs.names(sysfs.BLOCK)
             if (_number(name) >= _FROM or _number(name) in _BEFORE)
             and name not in _reserved
-            and sysfs.attribute(attributes.directory(name) / "array_state") == "inactive"
-            and not attributes.members_of(name)
+            and _is_unmade(name)
         )
+
+
+def _is_unmade(name: str) -> bool:
+    md = attributes.directory(name)
+    state = sysfs.attribute(md / "array_state")
+    if state == "clear" and _number(name) >= _FROM + PLAIN_OFFSET:
+        # A stopped array is also clear until it disappears, but has no version (drivers/md/md.c,
+        # md_clean).
+        return sysfs.attribute(md / "metadata_version") == "1.2"
+    return state == "inactive" and not attributes.members_of(name)
 
 
 def is_filter(name: str) -> bool:

@@ -11,12 +11,12 @@ The functions may sleep in the kernel, so run them through kernel/call_client.py
 import os
 import struct
 from collections import deque
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from functools import partial
 
 from vastskyd.kernel import direct_io, sysfs
 from vastskyd.kernel.call_client import Calls
-from vastskyd.kernel.md import array_calls, attributes, bitmap, busy, mdadm, superblock
+from vastskyd.kernel.md import array_calls, attributes, bitmap, mdadm, superblock
 from vastskyd.model.errors import BusyError, DeviceError, NotFoundError
 
 # The start of struct bitmap_super_s in drivers/md/md-bitmap.h: magic, version, UUID, event count
@@ -58,7 +58,12 @@ class PlainStarts:
 
 def start(uuid: str, legs: tuple[str, ...], *, with_log: bool = False) -> str | None:
     """Starts the array read-only with all of these legs, and returns its device. Returns None if
-    that is left to mdadm. After an error, the array is stopped."""
+    that is left to mdadm.
+
+    After an error it tries to stop the array, but udev can keep that open. The array may then run
+    read-only without a leg. The head's `is_complete` prevents writes until that leg has left the
+    in-sync set.
+    """
     # Without the file, each of udev's calls of mdadm would read all arrays, and send an event for
     # each (mapfile.c, RebuildMap). An assembly by mdadm creates it.
     if not mdadm.MAP.exists():
@@ -75,9 +80,8 @@ def start(uuid: str, legs: tuple[str, ...], *, with_log: bool = False) -> str | 
             return None
         try:
             _run(array, ordered, with_log=with_log)
-        except BaseException:
-            with suppress(OSError):
-                busy.retry(partial(array_calls.stop, f"/dev/{array}"))
+        except BaseException as error:
+            array_calls.stop_after(error, array)
             raise
     return f"/dev/{array}"
 

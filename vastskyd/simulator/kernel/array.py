@@ -4,7 +4,7 @@ A failed leg is recorded on the others before the write that failed on it is ack
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import TypeVar
 
 from vastskyd.model.units import GRAIN_BYTES, KIB, MD_DATA_OFFSET_BYTES
@@ -343,6 +343,11 @@ class FakeArray(Block):
         async with self._lock:
             return act()
 
+    async def locked_io(self, act: Callable[[], Awaitable[T]]) -> T:
+        """Holds md's lock during I/O on a leg (drivers/md/md.c, new_dev_store)."""
+        async with self._lock:
+            return await act()
+
     def make_writable(self) -> None:
         if not self.writable:
             self.writable = True
@@ -474,6 +479,8 @@ class FakeArray(Block):
 
     async def stop(self) -> None:
         """Stops the array. It is clean if no resync remains."""
+        if not self.running:
+            await self.locked(lambda: None)  # its start may still wait for a leg
         self.stop_check()
         tasks = [t for t in (self._idle_task, self._sync_task) if t is not None and not t.done()]
         for task in tasks:

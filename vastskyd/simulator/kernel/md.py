@@ -144,8 +144,7 @@ class FakeMd:
 
     async def assemble(self, uuid: str, name: str, legs: tuple[str, ...]) -> str:
         async with self._door.step("md.assemble"):
-            if uuid in self._plain.starting:
-                raise BusyError(f"an earlier attempt to assemble {name} has not completed")
+            self._plain.require_idle(uuid, name)
             if (running := self._by_uuid(uuid)) is not None:
                 return running.path
             blocks = [self._kernel.find(leg) for leg in legs]
@@ -156,11 +155,13 @@ class FakeMd:
 
     async def set_uuid(self, uuid: str, legs: tuple[str, ...]) -> None:
         async with self._door.step("md.set_uuid"):
+            self._plain.require_idle(uuid, ", ".join(legs))
             work = set_uuid(uuid, [self._kernel.find(leg) for leg in legs])
             await self._kernel.call("set the UUID", work, CALL_TIMEOUT_S, exclusive_key=uuid)
 
     async def merge_bitmaps(self, uuid: str, legs: tuple[str, ...]) -> tuple[str, ...]:
         async with self._door.step("md.merge_bitmaps"):
+            self._plain.require_idle(uuid, ", ".join(legs))
             if self._by_uuid(uuid) is not None:
                 return legs
             work = merge_bitmaps(uuid, [self._kernel.find(leg) for leg in legs])
@@ -458,7 +459,8 @@ class FakeMd:
 
     async def _stop(self, array: FakeArray) -> None:
         await array.stop()
-        self._kernel.blocks.pop(array.name, None)
+        if self._kernel.blocks.get(array.name) is array:  # a failed start removes it too
+            del self._kernel.blocks[array.name]
         self._kernel.notify()
 
 

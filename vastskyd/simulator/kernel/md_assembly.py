@@ -1,6 +1,8 @@
 """Simulates the assembly of arrays, by mdadm and through sysfs."""
 
-from vastskyd.model.errors import DeviceError
+from functools import partial
+
+from vastskyd.model.errors import BusyError, DeviceError
 from vastskyd.ports.md import MemberState
 from vastskyd.simulator.faults import Door
 from vastskyd.simulator.kernel.array import FakeArray
@@ -24,6 +26,10 @@ class PlainStarts:
         self._door = door
         self._failed: set[str] = set()
         self.starting: set[str] = set()
+
+    def require_idle(self, uuid: str, name: str) -> None:
+        if uuid in self.starting:
+            raise BusyError(f"an earlier attempt to assemble {name} has not completed")
 
     async def attempt(self, uuid: str, name: str, blocks: list[Block]) -> str | None:
         if uuid in self._failed:
@@ -106,7 +112,8 @@ async def bind(
     for leg in legs:
         bad = leg.super.bad - healed
         await kernel.rcu_grace()
-        is_unreadable = daemon is not None and await read_super(leg.block) is None
+        read = partial(read_super, leg.block)
+        is_unreadable = daemon is not None and await array.locked_io(read) is None
         if kernel.blocks.get(array.name) is not array:
             raise DeviceError(f"{array.name} was stopped while it was being assembled")
         if daemon is not None and daemon.closed:

@@ -123,6 +123,21 @@ def release_leg(
     return StopQueueing(leg.name, array.device, leg.device, stale)
 
 
+def release_failed_legs(draft: Draft, segment: ObservedSegment) -> None:
+    """Fails the queued I/O of failed legs while the segment's array is not running. Nothing writes
+    to such an array, and its start may hang on that I/O."""
+    spec, observed = draft.spec, draft.observed
+    for leg in segment.spec.legs:
+        held, failure = observed.legs.get(leg.extent), draft.failures.get(leg.extent)
+        if (
+            failure is not None
+            and held is not None
+            and held.queues_io
+            and (failure.broken or not observed.live_paths(leg.extent, spec.epoch))
+        ):
+            draft.actions.append(StopQueueing(held.name))
+
+
 def legs_to_start(
     draft: Draft, segment: ObservedSegment, *, patient: bool = False, others: int = 0
 ) -> tuple[ObservedLeg, ...] | None:
@@ -133,17 +148,8 @@ def legs_to_start(
     legs that are being set up, because even a brief absence of a leg is costly. `others` is the
     number of further legs that count towards a parity quorum, because md will check them.
     """
-    spec, observed = draft.spec, draft.observed
-    # Nothing writes to an array that is not assembled, and mdadm may hang on queued I/O.
-    for leg in segment.spec.legs:
-        held, failure = observed.legs.get(leg.extent), draft.failures.get(leg.extent)
-        if (
-            failure is not None
-            and held is not None
-            and held.queues_io
-            and (failure.broken or not observed.live_paths(leg.extent, spec.epoch))
-        ):
-            draft.actions.append(StopQueueing(held.name))
+    observed = draft.observed
+    release_failed_legs(draft, segment)
     committed = [leg for leg in segment.spec.legs if leg.state in segment.assembled_states()]
     expected = [
         leg

@@ -18,6 +18,7 @@ from vastskyd.head.planning.actions import (
 from vastskyd.head.planning.layouts.array_legs import (
     may_leave,
     observe_segment,
+    release_failed_legs,
     release_leg,
     unused_legs,
 )
@@ -117,6 +118,9 @@ class MdLayout(SegmentLayout):
                 draft.actions.append(ThawArray(segment.array.device))
             self.maintain(draft, segment, segment.array)
         elif (half_made := draft.observed.array(draft.spec.id, segment.spec)) is not None:
+            # A start that waits for a leg holds the lock that the stop needs (drivers/md/md.c,
+            # new_dev_store).
+            release_failed_legs(draft, segment)
             draft.actions.append(StopArray(half_made.device))
         else:
             self.start(draft, segment)
