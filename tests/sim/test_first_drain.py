@@ -1,10 +1,15 @@
 """A storage host omits a drain only if the export cannot have had a connection."""
 
+import asyncio
+
 import pytest
 from msgspec.structs import replace
 
 from tests.sim.fixtures.storage_host import EXTENT, HEAD, OTHER, Store, sim, spec
+from vastskyd.model.cluster.records import Transport
 from vastskyd.model.errors import NotFoundError
+from vastskyd.storage.extents import wanted_export
+from vastskyd.storage.unused_exports import UnusedExports
 
 NEW = spec(epoch=2)
 
@@ -78,6 +83,54 @@ def test_epoch_of_an_earlier_daemon_is_drained(earlier: str) -> None:
             store.media.slots[:] = slots
         await store.converged(NEW)
         assert await drains(store)
+
+    sim(body)
+
+
+def test_epoch_with_a_surviving_export_is_drained_although_all_else_is_outdated() -> None:
+    async def body(store: Store) -> None:
+        await store.converged(spec(head=OTHER))
+        slots = list(store.media.slots)
+        await store.converged(NEW)
+        await drains(store)
+        await restart(store)
+        store.media.slots[:] = slots
+        await store.converged(spec(head=None))
+        await store.converged(NEW)
+        assert await drains(store)
+
+    sim(body)
+
+
+@pytest.mark.parametrize("write_back", [False, True])
+def test_request_that_began_before_the_epoch_counts_as_the_first(write_back: bool) -> None:
+    async def body(store: Store) -> None:
+        await store.converged(spec(head=OTHER))
+        end_paths, risen = store.ports.exports.end_paths, asyncio.Event()
+
+        async def delayed(*arguments, **named) -> None:
+            await risen.wait()
+            await end_paths(*arguments, **named)
+
+        store.ports.exports.end_paths = delayed
+        first = asyncio.create_task(store.role.end_paths(HEAD, EXTENT, 2, write_back=write_back))
+        await asyncio.sleep(0)
+        await store.converged(NEW)
+        risen.set()
+        await first
+        assert await drains(store)
+
+    sim(body)
+
+
+@pytest.mark.parametrize("transport", Transport)
+def test_only_an_nbd_export_counts_as_unused(transport: Transport) -> None:
+    async def body(store: Store) -> None:
+        await store.converged(spec())
+        unused, new = UnusedExports(lambda _: store.on_disk()), replace(NEW, transport=transport)
+        unused.follow({EXTENT: spec()}, {EXTENT: new})
+        unused.note_added(wanted_export(new, HEAD))
+        assert unused.take(HEAD, EXTENT, 2) == (transport is Transport.NBD)
 
     sim(body)
 

@@ -15,7 +15,7 @@ MUTANTS = (
         "drain-omitted-every-time",
         "an export counts as unused after its head has connected",
         _UNUSED,
-        ("        self._forget(extent)\n        return export", "        return export"),
+        ("        self.forget(extent)\n        return export", "        return export"),
         f"{_FIRST_DRAIN}::test_only_the_first_request_of_each_epoch_drains_nothing",
     ),
     mutant(
@@ -43,6 +43,28 @@ MUTANTS = (
             "            elif new is None",
         ),
         f"{_FIRST_DRAIN}::test_epoch_of_an_earlier_daemon_is_drained[disk]",
+    ),
+    mutant(
+        "drain-ignores-an-existing-export",
+        "an outdated desired state and a reverted disk make an exported epoch look new",
+        _UNUSED,
+        (" or self.has_seen(spec)", ""),
+        f"{_FIRST_DRAIN}::"
+        "test_epoch_with_a_surviving_export_is_drained_although_all_else_is_outdated",
+    ),
+    mutant(
+        "drain-misses-an-early-request",
+        "a request that began before the epoch rose is not counted",
+        "vastskyd/storage/service.py",
+        ("self._unused.forget(extent)", "pass"),
+        f"{_FIRST_DRAIN}::test_request_that_began_before_the_epoch_counts_as_the_first",
+    ),
+    mutant(
+        "drain-omitted-for-every-transport",
+        "an export counts as unused although iscsid can log in without a request",
+        _UNUSED,
+        ("export.transport is Transport.NBD and ", ""),
+        f"{_FIRST_DRAIN}::test_only_an_nbd_export_counts_as_unused",
     ),
     mutant(
         "connection-ignores-other-load",

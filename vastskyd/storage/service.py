@@ -41,6 +41,7 @@ from vastskyd.storage.database_age import DatabaseAge
 from vastskyd.storage.disk_ages import DiskAges
 from vastskyd.storage.disk_probes import DiskProbes
 from vastskyd.storage.enrolled_disks import EnrolledDisk, EnrolledDisks
+from vastskyd.storage.export_budget import ExportBudget
 from vastskyd.storage.export_servers import ExportServers
 from vastskyd.storage.extent_metadata import with_specs
 from vastskyd.storage.extent_reads import ExtentReads
@@ -74,11 +75,6 @@ _SCAN_S = 30.0
 _SCAN_PAUSE_S = 0.5
 # After a scan that failed, which may have taken long.
 _SCAN_FAILED_S = 5.0
-# A pass then leaves the remaining exports to the next, so that fences and reports do not wait.
-_EXPORTING_S = 5.0
-# It also ends after this many exports, and each further pass after twice as many. Heads then
-# connect while the host still adds exports.
-_EXPORTS_FIRST = 8
 # Clocks are rounded, so a short wait could otherwise become 0 and the loop would spin.
 _REST_MIN_S = 0.01
 
@@ -143,7 +139,7 @@ class StorageRole:
         # The disks that this pass leaves unchanged: they hang, or still have a stale export.
         self._blocked: set[DiskId] = set()
         self._removal_error = ""
-        self._exports_max = _EXPORTS_FIRST
+        self._budget = ExportBudget(clock)
         self._unused = UnusedExports(self._record)
         self._servers = ExportServers(self._exports, self._clock)
 
@@ -247,7 +243,7 @@ class StorageRole:
             if enrolled is not None and disk_id not in self._blocked:
                 await self._converge_disk(disk_id, enrolled, extents, mapped)
         await self._unmap_unknown(before.devices)
-        await self._export(desired, left)
+        await self._export(desired, left, now_s)
         for disk in desired.disks:
             with self._retried(f"metadata of disk {disk.path}"):
                 await self._enrolled.update(disk)
@@ -290,6 +286,7 @@ class StorageRole:
 
     async def _observe(self) -> _Observed:
         exports, servers = await self._exports.exports(), await self._exports.servers()
+        self._unused.note_seen(each for each in exports if each.extent in self._specs)
         return _Observed(exports, servers, await self._mapped())
 
     async def _mapped(self) -> tuple[DmDevice, ...]:
@@ -352,6 +349,8 @@ class StorageRole:
             self._changed()
             what = f"end the connections to extent {extent}"
             raise as_vastsky_error(what, raised) from None
+        finally:
+            self._unused.forget(extent)  # the epoch may have risen meanwhile
 
     async def flush_paths(
         self, head: NodeId, extent: ExtentId, epoch: int, *, write_back: bool
@@ -429,7 +428,9 @@ class StorageRole:
                 self._retry, self._removal_error = True, error.message
         return disk not in self._blocked
 
-    async def _export(self, desired: StorageDesiredState, observed: _Observed) -> None:
+    async def _export(
+        self, desired: StorageDesiredState, observed: _Observed, pass_began_s: float
+    ) -> None:
         heads = {spec.head for spec in desired.extents}
         outdated = self._servers.outdated(desired.servers, observed.servers)
         for server in (needed := [each for each in outdated if each.head in heads]):
@@ -442,8 +443,8 @@ class StorageRole:
         in_use = local_legs(mapped)
         await self._caches.converge(desired.extents, in_use, self._blocked)
         self._swap_problem = swap_problem(desired.extents, self._enrolled.all().values())
-        end_s = self._clock.monotonic_s() + _EXPORTING_S
-        added, most, self._exports_max = 0, self._exports_max, _EXPORTS_FIRST
+        self._budget.begin(pass_began_s)
+        added = False
         for spec in sorted(desired.extents, key=attrgetter("volume")):  # like the other hosts
             device = devices.get(dm_name(spec))
             if spec.head is None or (spec.head, spec.id) in exported or device is None:
@@ -461,9 +462,8 @@ class StorageRole:
             with self._retried(f"export of {spec.id} to {spec.head}"):
                 await self._exports.add(export, device, unaligned=is_unaligned(spec, disk))
                 self._unused.note_added(export)
-                added += 1
-                if added >= most or self._clock.monotonic_s() >= end_s:
-                    self._exports_max = 2 * added
+                added = True
+                if self._budget.spend(is_new=not self._unused.has_seen(spec)):
                     self._changed()
                     return
         if standby := self._servers.next_standby(s for s in outdated if s.head not in heads):
