@@ -63,7 +63,7 @@ AREAS = {
         " vastsky-mount@ vastsky-net@ vastsky-address@ vastsky-leases vastsky-trim@"
         " needs.py readiness.py checklists.py standby_checks.py standby_heads.py",
         "/test_share_ /test_shares_ /test_serve_ /test_standby_heads_ /test_recipe_compose_"
-        " /test_recipe_postgresql_",
+        " /test_recipe_postgresql_ /test_stock_services_",
     ),
     "shared": Area(
         "uses.py use_ hand_over.py",
@@ -105,7 +105,9 @@ AREAS = {
         "units/ vastskyd/node/ vastskyd/program.py kernel/call_ shutdown.py local_attach.py",
         "/test_units_ /test_mounts_ /test_monitoring_ /test_cluster_",
     ),
-    "stock": Area("tools/lab/stock/ needrestart ufw route_check.py host_state.py", "/test_stock_"),
+    "stock": Area(
+        "tools/lab/stock/ needrestart ufw route_check.py host_state.py", "/test_stock_lab"
+    ),
     "alignment": Area(
         "vastskyd/kernel/devicemapper/alignment.py vastskyd/kernel/md/filter_arrays.py",
         "/test_alignment_lab",

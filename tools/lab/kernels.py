@@ -56,6 +56,12 @@ def extract_alone(package: str, tree: Path) -> None:
     _extract(f'--extract-hook=cd "$1" && {download} && dpkg-deb -x ./*.deb . && rm ./*.deb', tree)
 
 
+def fetch_package(package: str, tree: Path) -> None:
+    """Downloads a package of the guests' release into `tree`, without unpacking it."""
+    download = f'APT_CONFIG="$MMDEBSTRAP_APT_CONFIG" apt-get download {shlex.quote(package)}'
+    _extract(f'--extract-hook=cd "$1" && {download}', tree)
+
+
 def _extract(option: str, tree: Path) -> None:
     require_host()
     sources = [f"deb {MIRROR} {suite} main" for suite in (SUITE, f"{SUITE}-backports")]

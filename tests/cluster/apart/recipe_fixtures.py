@@ -20,6 +20,9 @@ PACKAGES = (
     "postgresql", "docker.io", "docker-cli", "docker-compose", "libvirt-daemon",
     "libvirt-daemon-driver-qemu", "libvirt-clients", "qemu-system-x86",
 )  # fmt: skip
+SERVER_PACKAGES = ("mariadb-server", "nginx", "php-fpm")
+"""These have an image of their own, because an emulated guest starts all of its daemons."""
+_SERVER_DAEMONS = {"mariadb": "mariadb.service", "web": "nginx.service php8.4-fpm.service"}
 _DAEMONS = {
     "postgresql": "postgresql.service",
     "docker": "docker.socket docker.service containerd.service",
@@ -30,20 +33,27 @@ _IN_THE_LAB = {"192.0.2.": "10.77.0.", "100G": "256M", "apt install": "dpkg-quer
 
 @contextmanager
 def hosts_for(
-    application: str, debs: tuple[Path, ...], *, generous: bool, kernel: str = ""
+    application: str,
+    debs: tuple[Path, ...],
+    *,
+    generous: bool,
+    kernel: str = "",
+    disk_mib: int = 320,
 ) -> Iterator[Cluster]:
     """Yields a cluster that is queried on CLIENT. `kernel` is that of the other two hosts."""
     kernels = dict.fromkeys(BOTH, kernel) if kernel else {}
-    with Lab(memory_mib=768, packages=PACKAGES, kernels=kernels) as lab:
+    is_server = application in _SERVER_DAEMONS
+    packages, daemons = (SERVER_PACKAGES, _SERVER_DAEMONS) if is_server else (PACKAGES, _DAEMONS)
+    with Lab(memory_mib=768, packages=packages, kernels=kernels) as lab:
         hosts = Hosts(lab, heads=HOSTS, stores=())
 
         def prepare(guest: Guest) -> None:
             hosts.prepare(guest, generous=generous)
             used = application if guest.name in BOTH else ""
-            unused = " ".join(units for name, units in _DAEMONS.items() if name != used)
+            unused = " ".join(units for name, units in daemons.items() if name != used)
             guest.run(f"systemctl stop {unused}; systemctl mask {unused}", LIMIT_S)
 
-        lab.up({name: [Disk("d1", 320 * MIB)] for name in HOSTS}, debs, prepare)
+        lab.up({name: [Disk("d1", disk_mib * MIB)] for name in HOSTS}, debs, prepare)
         unite(hosts, "d1")
         yield Cluster(lab, hosts.on(CLIENT))
 
