@@ -41,9 +41,12 @@ class Service:
     def prepare_head(self, head: Guest) -> None:
         """The first two steps of the guide's set-up."""
         head.run(["systemctl", "disable", "--now", *self.units], LIMIT_S)
+        condition = f"[Unit]\nConditionPathIsMountPoint={self.path}\n"
+        for unit in self.units:
+            head.put(f"/etc/systemd/system/{unit}.d/override.conf", condition.encode())
         settings = f'[serve]\nunits = {list(self.units)}\nmount_points = ["{self.path}"]\n'
         head.put("/etc/vastsky/vastskyd.toml.d/serve.toml", settings.encode())
-        head.run("systemctl reload vastskyd", LIMIT_S)
+        head.run("systemctl daemon-reload && systemctl reload vastskyd", LIMIT_S)
 
     def mount(self, cluster: Cluster, options: str) -> None:
         cluster.ctl(f"volume serve {VOLUME} --mount --mount-point {self.path} {options}", LIMIT_S)
@@ -70,6 +73,12 @@ class MariaDB(Service):
         mkfs.ext4 -q -E root_owner=$(id -u mysql):$(id -g mysql) -d {path} /root/old.img 192M
         rm -r {path}/app
     """
+    _SETTINGS = b"""[mariadbd]
+        bind-address = *
+        skip-name-resolve
+        ignore-db-dirs = lost+found
+        ignore-db-dirs = .vastsky
+    """
     _OTHER_IDS = f"""\
         set -e
         groupmod --gid 1901 mysql && usermod --uid 1902 mysql
@@ -82,8 +91,7 @@ class MariaDB(Service):
         cluster.lab.each(self.prepare_head, BOTH)
         cluster[SECOND].run(self._OTHER_IDS, LIMIT_S)
         for name in BOTH:
-            listen = b"[mariadbd]\nbind-address = *\nskip-name-resolve\n"
-            cluster[name].put("/etc/mysql/mariadb.conf.d/90-listen.cnf", listen)
+            cluster[name].put("/etc/mysql/mariadb.conf.d/90-site.cnf", self._SETTINGS)
         cluster.ctl(CREATE, LIMIT_S)
         cluster[FIRST].run(f"vastskyctl volume import {VOLUME} /root/old.img --format raw", LIMIT_S)
         self.mount(cluster, "--mount-options noatime --owner mysql")
