@@ -270,6 +270,15 @@ def test_only_a_group_from_another_head_follows_an_unchanged_uid(base, is_new, g
     assert contents(top)["own"][:2] == (4001, gid)
 
 
+def test_a_group_of_a_volume_without_a_record_survives_a_move_there_and_back(base):
+    top = populate(base / "volume", 4001, 4002)
+    (top / "directory/program").unlink()
+    before = contents(top)
+    owners.set_owner(str(top), "db", 4001, 4002)
+    mount(top, 4001)
+    assert contents(top) == before
+
+
 def test_a_new_owners_group_is_not_exchanged(base):
     top = populate(base / "volume", 4001, 4002)
     mount(top, 4001)

@@ -310,7 +310,8 @@ class _Volume:
         used = _used_ids(self.top) if moves else set()
         moves = {old: new for old, new in moves.items() if old in used}
         is_new = self.record.get("name", name) != name or (is_new and not is_recorded)
-        if is_new or (former[0] == wanted[0] and not is_recorded):
+        is_unclear = bool(moves) and former[0] == wanted[0] and not is_recorded
+        if is_new or (is_unclear and wanted in map(_ids, _files(self.top))):
             # Nothing shows that these IDs are another head's, so none is exchanged.
             keeps_files = is_new and wanted[0] in used
             moves = {old: new for old, new in moves.items() if not (keeps_files or new in used)}
