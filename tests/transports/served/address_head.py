@@ -25,7 +25,8 @@ VOLUMES["service"] = ON_HOST
 
 class StepHost(Host):
     async def job(self, verb, units, extra_s=0.0):
-        if plan.unit("address", ID) in units:
+        is_active = verb == "start" and (self.directory / "announced").exists()
+        if plan.unit("address", ID) in units and not is_active:
             step = ["bash", self.directory / "steps", f"address_{verb}"]
             await asyncio.to_thread(subprocess.check_call, step)
 

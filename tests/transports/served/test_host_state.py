@@ -40,6 +40,17 @@ def test_the_loss_of_the_heads_own_address_is_only_reported(host, floating):
     assert status.address_warning == "the head has lost its own address in 192.0.2.0/24"
 
 
+def test_the_address_is_added_again_if_the_head_gets_another_one(host):
+    host.do("serve", ISCSI)
+    (host.directory / "route-source").write_text("192.0.2.1\n")
+    host.addresses = [ip_interface("192.0.2.1/24"), ip_interface("192.0.2.10/32")]
+    assert host.do("status", ID).ready
+    host.addresses[0] = ip_interface("192.0.2.2/24")
+    assert "names its former address 192.0.2.1" in host.do("status", ID).problem
+    host.do("serve", ISCSI)
+    assert host.log == ["stop address", "start address"]
+
+
 def test_a_withdrawn_address_is_no_problem_and_a_fenced_one_stays_away(host):
     host.do("serve", ISCSI)
     host.addresses.clear()

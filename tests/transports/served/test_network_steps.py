@@ -124,6 +124,8 @@ def test_the_heads_own_clients_connect_from_the_same_address_as_with_0_9_0(head,
     head.sh(f"ip address delete {floating} dev lan")
     start(head, ON_HOST, floating)
     assert source(head, floating) == before
+    assert head.directory.route_source() == ("192.0.2.1" if pattern == IPV4 else "")
+    assert (head.step("address_stop"), head.directory.route_source()) == ("", "")
 
 
 @pytest.mark.parametrize(

@@ -99,6 +99,12 @@ class SettingsDirectory:
                 return (self.path / "announced").read_text(encoding="utf-8").strip()
         return ""
 
+    def route_source(self) -> str:
+        """Returns the host's address that the local route to the floating address names, or ""."""
+        with suppress(FileNotFoundError):
+            return (self.path / "route-source").read_text(encoding="utf-8").strip()
+        return ""
+
     def mark_fenced(self) -> None:
         """Keeps the address and the servers from starting until the directory is removed."""
         (self.path / "fenced").touch()

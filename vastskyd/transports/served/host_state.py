@@ -51,6 +51,16 @@ def _local_address_problem(address: Interface, own: Sequence[Interface], proc: P
     return "" if address in own else _source_problem(address, own, proc)
 
 
+def route_problem(volume: ServedVolume, own: Sequence[Interface], source: str) -> str:
+    """Describes a local route whose `source` the host has replaced with another address. The
+    host's own clients cannot connect through it."""
+    address = ip_interface(volume.serving.address)
+    present = {str(e.ip) for e in own if e.network == address.network and e.ip != address.ip}
+    if source and present and source not in present:
+        return f"the head's route to {address.ip} names its former address {source}"
+    return ""
+
+
 def address_warning(volume: ServedVolume, own: Sequence[Interface], proc: Path) -> str:
     """Describes a fault of an announced address that a restart would not repair."""
     address = ip_interface(volume.serving.address)

@@ -189,6 +189,8 @@ class ServedVolumes:
                 own = host_state.without_others(volume, self.interfaces(), self._floating())
                 if problem := host_state.address_problem(volume, own, self.proc):
                     return problem
+                if source := self._directory(volume.volume).route_source():
+                    return host_state.route_problem(volume, own, source)
                 for unit in plan.in_namespace(volume):
                     if (state := states.get(unit)) and state.pid:
                         return host_state.namespace_problem(volume, own, self.proc / str(state.pid))

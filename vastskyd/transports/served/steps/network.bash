@@ -114,7 +114,8 @@ add_routes() {
     if [[ $ip != *:* ]]; then
         family=-4 source=(src "$ip")
         # Access rules name the hosts, so the head's own clients must connect from its own address.
-        # The kernel's route stays behind this one, which disappears with that address.
+        # The route outlives that address, so vastskyd repeats this step if the head gets another.
+        printf '%s\n' "$HOST_ADDRESS" >"$SETTINGS/route-source"
         ip route prepend table local local "$ip" dev "$INTERFACE" proto static src "$HOST_ADDRESS" || true
     fi
     # Keeps the clients answered if the head loses its own address, as when a DHCP lease expires. With
@@ -126,6 +127,7 @@ add_routes() {
 
 # The local route would outlive the address, and a head with that route still answers for it.
 remove_routes() {
+    [[ ! -s $SETTINGS/route-source ]] || : >"$SETTINGS/route-source"
     fallback_metric
     ip route delete "$NETWORK" metric "$FALLBACK_METRIC" 2>/dev/null || true
     [[ $ADDRESS == *:* ]] || ip route delete table local local "${ADDRESS%/*}" proto static 2>/dev/null || true
