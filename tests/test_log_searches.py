@@ -48,6 +48,8 @@ def test_the_search_for_secrets_finds_one_and_refuses_an_empty_source() -> None:
         )
 
     host, leak = SimpleNamespace(run=run), r"printf 'restic\0\377--key=A+B.C\0'"
-    assert revealing(host, ["cat /proc/$$/cmdline", leak], "other", "a+b.c") == [leak]
+    # The shell's command line is empty while it executes grep.
+    own = "cat /proc/$$/cmdline /proc/self/cmdline"
+    assert revealing(host, [own, leak], "other", "a+b.c") == [leak]
     with pytest.raises(AssertionError, match="prints nothing"):
         revealing(host, ["cat /missing/*"], "other")
