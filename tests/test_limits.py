@@ -153,6 +153,8 @@ EXPECTED = {
 ABOUT = {
     "extents per storage host",
     "attached segments per head",
+    "shares per head",
+    "clients of all shares and namespaced services of a head",
     "open SMB files for `share sessions` and `share disconnect`",
 }
 

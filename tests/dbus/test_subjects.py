@@ -18,11 +18,11 @@ METHODS = [method for each in INTERFACES for method in each.methods if method.ac
 VALUES = """
     add add_labels address addresses asked_by after at at_name cache content copies_apart disk_class
     dns dns_names domain_join
-    encryption gateway idempotency_key index_url initiators key key_id labels layout
+    encryption gateway idempotency_key index_url initiators key key_id labels layout mount_options
     networks owner password rack reason remove remove_labels remove_nfs roles secret time_zone token
     transport units url
 """
-PLACES = "head heads keep near standby target"
+PLACES = "head heads keep mount_point near standby target"
 PARTS_OF_THE_SUBJECT = """
     bucket buckets snapshot user AddStoreKey.name CreateSnapshot.name RemoveStoreKey.name
     client EndShareSessions.path ListShareSessions.path SalvageVolume.source

@@ -101,7 +101,7 @@ def test_no_problem_bypasses_the_metric() -> None:
         str(path): kinds
         for path, text in sources.items()
         if path.parts[0] != "features"
-        and path.name not in ("problems.py", "stalls.py", "volume_errors.py")
+        and path.name not in ("problems.py", "service_problems.py", "stalls.py", "volume_errors.py")
         if (kinds := re.findall(r"\bProblem\.of\(\s*([^,]*)", text))
     }
     assert others == {
