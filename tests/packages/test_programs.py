@@ -90,7 +90,8 @@ def in_script(script):
     commands = [each.get("Args", []) for each in nodes if each.get("Type") == "CallExpr"]
     called = (script.encode()[w[0]["Pos"]["Offset"] : w[0]["End"]["Offset"]] for w in commands if w)
     variables = set(re.findall(r"\$\{?(\w+)", b" ".join(called).decode()))
-    for node in (each for each in nodes if each.get("Name", {}).get("Value") in variables):
+    assignments = (each for each in nodes if not each.get("Append"))  # the others add arguments
+    for node in (each for each in assignments if each.get("Name", {}).get("Value") in variables):
         elements = node.get("Array", {}).get("Elems", [node])
         commands.append([each["Value"] for each in elements if "Value" in each])
     functions = {each["Name"]["Value"] for each in nodes if each.get("Type") == "FuncDecl"}
