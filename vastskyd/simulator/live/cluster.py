@@ -37,7 +37,7 @@ POLICY = Policy(rebuild_delay_s=30.0)
 TUNING = Tuning(leg_timeout_s=3.0, smart_interval_s=10.0, allowed_units=("my-db.service",))
 _START_TIMEOUT_S = 60.0
 _PERMIT_TIMEOUT_S = 10.0
-_UNITS_MAX = 64
+_ALLOWED_MAX = 64
 _POLL_S = 0.02
 
 
@@ -133,7 +133,7 @@ class LiveCluster(DaemonCluster):
     async def ask(self, request: Record, answer_type: type[R]) -> R:
         """Repeats the request across the restarts of a change of managers, like node.daemon."""
         if isinstance(request, requests.ServeMount):
-            await self._permit(request.units)
+            await self._permit(request.units, request.mount_point)
         clock = self._clocks.get(self.local_host)
         keyed = with_key(request, clock) if clock else request
         attempt = partial(self.in_daemon, lambda member: member.forward(keyed))
@@ -141,12 +141,16 @@ class LiveCluster(DaemonCluster):
         assert isinstance(answer, answer_type)
         return answer
 
-    async def _permit(self, units: tuple[str, ...]) -> None:
-        """Adds the units to each head's `serve.units`, since simulated hosts have no settings."""
-        if {*units} <= {*self.tuning.allowed_units}:
+    async def _permit(self, units: tuple[str, ...], mount_point: str | None) -> None:
+        """Adds to each head's `[serve]` lists, since simulated hosts have no settings."""
+        paths, old = (mount_point,) if mount_point else (), self.tuning
+        if {*units} <= {*old.allowed_units} and {*paths} <= {*old.allowed_mount_points}:
             return
-        allowed = tuple(dict.fromkeys((*units, *self.tuning.allowed_units)))[:_UNITS_MAX]
-        self.tuning = replace(self.tuning, allowed_units=allowed)
+        self.tuning = replace(
+            old,
+            allowed_units=_joined(units, old.allowed_units),
+            allowed_mount_points=_joined(paths, old.allowed_mount_points),
+        )
 
         async def reload(member: ClusterNode) -> None:
             member.retune(self.policy, self.tuning)
@@ -156,13 +160,14 @@ class LiveCluster(DaemonCluster):
             self.world.daemons[name].door.spawn(reload(self.members[name]))
         with suppress(TimeoutError):  # the manager then refuses the request
             async with asyncio.timeout(_PERMIT_TIMEOUT_S):
-                while not await self._have_reported(running, allowed):  # noqa: ASYNC110
+                while not await self._have_reported(running):  # noqa: ASYNC110
                     await asyncio.sleep(_POLL_S)
 
-    async def _have_reported(self, heads: list[str], allowed: tuple[str, ...]) -> bool:
+    async def _have_reported(self, heads: list[str]) -> bool:
         nodes = (await self.ask(requests.ListNodes(), views.NodeList)).nodes
         online = (each for each in nodes if each.id in heads and each.state == "online")
-        return all({*each.allowed_units} == {*allowed} for each in online)
+        allowed = {*self.tuning.allowed_units, *self.tuning.allowed_mount_points}
+        return all({*each.allowed_units, *each.allowed_mount_points} == allowed for each in online)
 
     async def load_key(self, request: requests.LoadKey) -> views.LoadedKey:
         loads = [
@@ -196,3 +201,7 @@ class LiveCluster(DaemonCluster):
         await asyncio.gather(
             *(self.run_job(requests.EnrolDisk(node=disk.node, path=disk.path)) for disk in disks)
         )
+
+
+def _joined(new: tuple[str, ...], old: tuple[str, ...]) -> tuple[str, ...]:
+    return tuple(dict.fromkeys((*new, *old)))[:_ALLOWED_MAX]
