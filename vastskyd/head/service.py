@@ -263,7 +263,7 @@ class HeadRole:
         changes.marked.update(self._waits.expired(now_s))
         changes.marked.update(self._assemblies.next_in_turn(busy, now_s))
         changes.marked.update(self._deferrals.to_poll(now_s))
-        changes.deferred = self._deferrals.volumes(now_s)
+        changes.deferred, changes.volumes = self._deferrals.volumes(now_s), self._observer.specs
         observed = await self._legs.observe(self._observer)
         if not changes.is_routine or observed is not self._observed:
             await self._examine(self._observer.desired_for(observed), observed, busy, revision)

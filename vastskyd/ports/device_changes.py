@@ -5,7 +5,7 @@ A key is the id of a volume or an extent, a device's path, or a device-mapper UU
 
 import re
 from collections import defaultdict
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Container, Mapping
 
 from vastskyd.model.changes import changed_keys
 from vastskyd.model.device_names import UUID_PREFIX
@@ -25,7 +25,7 @@ class DeviceChanges:
     no event or mark has caused the current pass. `signalled` are the keys with a new event.
 
     `restless` keys and those with events are covered as well, but not while they are related to a
-    `deferred` one and to no marked one."""
+    `deferred` volume, and neither to a marked key nor to another of the `volumes`."""
 
     def __init__(self, kernel: Kernel, clock: Clock) -> None:
         self._kernel = kernel
@@ -36,6 +36,7 @@ class DeviceChanges:
         self.marked: set[str] = set()
         self.restless: set[str] = set()
         self.deferred: Collection[str] = ()
+        self.volumes: Container[str] = ()
         self._taken: set[str] = set()
         self.is_routine = False
         self.signalled: set[str] = set()
@@ -60,7 +61,7 @@ class DeviceChanges:
             self.relate(key, *_ID.findall(key))
         self._taken = self._closure(self.marked | self._taken)
         others = (self.restless | self.signalled) - self._taken
-        self.restless = others & self._closure(set(self.deferred)) if others else set()
+        self.restless = others & self._deferred_keys() if others else set()
         self._taken |= self._closure(others - self.restless)
         self._events, self.marked = events, set()
         self.is_routine = not self._taken
@@ -69,6 +70,15 @@ class DeviceChanges:
         self._taken.add(ALL_DEVICES)
         self._check_s = now_s + max(CHECK_MIN_S, CHECK_PER_DEVICE_S * len(events))
         return None
+
+    def _deferred_keys(self) -> set[str]:
+        """A clone or a compaction relates two volumes, of which a program may use one."""
+        found: set[str] = set()
+        for volume in self.deferred:
+            related = self._closure({volume})
+            if not any(key in self.volumes for key in related - {volume}):
+                found |= related
+        return found
 
     def _closure(self, pending: set[str]) -> set[str]:
         found: set[str] = set()
