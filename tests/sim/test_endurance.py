@@ -18,6 +18,7 @@ ROUNDS = 4
 REST_S = 30.0
 _IN_CI = ("volume", "clone", "use", "share", "backup", "lost_block", "failed_host", "failed_disk")
 LOW_LIMITS = {
+    "head.planning.backlogs._RATE_SAMPLES": 1,
     "head.legs.connections._FORGET_S": 10.0,
     "head.legs.pauses._REMEMBERED_S": 10.0,
     "manager.commands.dispatch.REMEMBERED_MAX": 1,
