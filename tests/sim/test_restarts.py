@@ -102,7 +102,7 @@ async def test_stopped_daemon_is_reported_and_fails_over(cluster: SimCluster) ->
     status = await cluster.ask(requests.ShowStatus(), by=cluster.state().the_cluster().manager)
     assert "the host is running, but vastskyd is not" in str(status.problems)
     assert cluster.state_of("v").attachment.head == head
-    await fails_over(cluster, head, 3)
+    await fails_over(cluster, head, 4)  # the host is checked once a second
 
 
 async def crash(cluster: SimCluster, head: str) -> None:

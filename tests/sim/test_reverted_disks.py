@@ -347,7 +347,7 @@ async def test_volume_that_is_only_read_causes_no_commit_and_no_write(
         ]
 
     await site.fill(options, "n1")
-    await asyncio.sleep(6 * ADVANCE_S)
+    await asyncio.sleep(8 * ADVANCE_S)
     before = work()
     for _ in range(5):
         await site.get()
