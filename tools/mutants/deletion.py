@@ -49,7 +49,7 @@ MUTANTS = (
         "deletion-of-a-protected-volume",
         "a protected volume is deleted or rolled back",
         "vastskyd/manager/features/restrictions.py",
-        ("return volume.protected and not is_spare", "return False"),
+        ("return volume.protected and not volume.is_spare", "return False"),
         "tests/sim/test_protection_flag.py::test_destructive_requests_are_refused_until_cleared",
     ),
     _mutant(

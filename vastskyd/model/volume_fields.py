@@ -99,4 +99,5 @@ VOLUME_FIELDS: Final = {
     "forked": VolumeField(5, Kept.NEVER),
     "amended": VolumeField(5, Kept.NEVER),
     "remount": VolumeField(8, Kept.NEVER),
+    "follows": VolumeField(8, Kept.ALWAYS, stored=True),
 }

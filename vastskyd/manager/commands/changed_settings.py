@@ -12,6 +12,7 @@ from msgspec.structs import asdict
 from vastskyd.manager.state.caches import volume_obstacle
 from vastskyd.manager.state.cluster_state import Transaction
 from vastskyd.manager.state.context import disk_name
+from vastskyd.manager.state.identities import owner_of
 from vastskyd.manager.state.pools import is_thin
 from vastskyd.manager.state.space.shortage import list_names
 from vastskyd.model.cluster.backups import BackupSchedule, BackupTarget
@@ -44,6 +45,8 @@ def changed_settings(records: Transaction) -> tuple[str, ...]:
             if was is True or now is True:
                 was, now = bool(was), bool(now)
             if was != now and (was or now):
+                if setting == "follows":
+                    was, now = _name_of_identity(records, was), _name_of_identity(records, now)
                 change = f"{setting}: {_text(was)} -> {_text(now)}"
                 names.setdefault((kind, change), []).append(name_of(old))
     lines = [f"{kind} {list_names(each)}: {change}" for (kind, change), each in names.items()]
@@ -62,6 +65,11 @@ def _pairs(records: Transaction) -> Iterator[tuple[Record, Record]]:
             yield old, new
         if isinstance(old, Cluster) and isinstance(new, Cluster):
             yield from ((a, b) for a in old.policies for b in new.policies if a.name == b.name)
+
+
+def _name_of_identity(records: Transaction, identity: object) -> object:
+    owner = owner_of(records, str(identity))
+    return owner.name if owner else identity
 
 
 def _text(value: object) -> str:
@@ -90,6 +98,7 @@ def _of_volume(volume: Volume) -> Settings:
         "shared": volume.shared,
         "guest disk": volume.for_guest,
         "protected": volume.protected,
+        "follows": volume.follows,
         "standby heads": volume.standby,
         "labels": tuple(each for each in volume.labels if each != INCOMPLETE_IMPORT),
         "snapshots": schedule and f"{_every(schedule.every_s)}, keeping {schedule.keep}",

@@ -14,6 +14,7 @@ from vastskyd.manager.commands.service_checks import check_service_head
 from vastskyd.manager.commands.transports import check_initiators, check_volume_transport
 from vastskyd.manager.commands.uses import check_not_shared_and_served
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.groups.members import followers_of
 from vastskyd.manager.state.space.sector_sizes import differing_disks, sector_bytes
 from vastskyd.manager.state.support import check_heads, check_support
 from vastskyd.manager.state.volumes import check_detached, check_name_free
@@ -40,7 +41,7 @@ def check_volume(context: PlanningContext, volume: Volume, changed: Collection[s
     check_support(context, volume)
 
 
-def _change(context: PlanningContext, volume: Volume, **values: Any) -> None:
+def change_volume(context: PlanningContext, volume: Volume, **values: Any) -> None:
     changed = msgspec.structs.replace(volume, **values)
     check_volume(context, changed, values)
     context.records.put(changed)
@@ -51,7 +52,7 @@ def _set(context: PlanningContext, name: str, event: str, what: str, **values: A
     if values_of(volume := context.records.volume(name), values) != values:
         if values.keys() & {"for_guest", "shared"}:
             check_detached(volume)
-        _change(context, volume, **values)
+        change_volume(context, volume, **values)
         context.event(Severity.INFO, event, volume.id, f"volume {volume.name}{what}")
 
 
@@ -67,14 +68,15 @@ def rename_volume(context: PlanningContext, request: requests.RenameVolume) -> N
             f" {volume.serving.mount_point(volume.name)}",
             hint=f"remove its units: `vastskyctl volume serve {volume.name} --mount --no-units`",
         )
-    _change(context, volume, name=name)
+    change_volume(context, volume, name=name)
     message = f"volume {volume.name} is now named {name}"
     context.event(Severity.INFO, "volume-renamed", volume.id, message)
 
 
 def set_standby(context: PlanningContext, request: requests.SetStandby) -> None:
     volume = context.records.volume(request.volume)
-    _change(context, volume, standby=request.heads, lost_standby=False)
+    for each in (volume, *followers_of(context.records, volume)):
+        change_volume(context, each, standby=request.heads, lost_standby=False)
     message = f"volume {volume.name}: standby heads: {', '.join(request.heads) or 'none'}"
     context.event(Severity.INFO, "standby-set", volume.id, message)
 
@@ -105,7 +107,7 @@ def set_protected(context: PlanningContext, request: requests.SetProtected) -> N
 def set_local_copy(context: PlanningContext, request: requests.SetLocalCopy) -> None:
     volume = context.records.volume(request.volume)
     if volume.local_copy != request.local_copy:
-        _change(context, volume, local_copy=request.local_copy, home=None)
+        change_volume(context, volume, local_copy=request.local_copy, home=None)
         what = "keeps a copy" if request.local_copy else "no longer keeps a copy"
         message = f"volume {volume.name} {what} on its head"
         context.event(Severity.INFO, "local-copy-set", volume.id, message)

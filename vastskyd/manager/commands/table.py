@@ -9,6 +9,7 @@ from vastskyd.manager.commands import (
     copies,
     disks,
     failures,
+    followers,
     growth,
     jobs,
     join,
@@ -44,6 +45,7 @@ Command = Callable[[PlanningContext, Any], Record | None]
 _COMMANDS: Mapping[type[Record], Command] = {
     # Volumes
     **settings.SETTERS,
+    requests.SetFollow: followers.set_follow,
     requests.CreateVolume: volumes.create_volume,
     requests.DeleteVolume: volumes.delete_volume,
     requests.AttachVolume: volumes.attach_volume,

@@ -81,8 +81,7 @@ def _deleted(_context: PlanningContext, volume: Volume) -> ConflictError | None:
 
 def _is_protected(volume: Volume) -> bool:
     """Of the two volumes in a compaction, only the one that has the name counts."""
-    is_spare = volume.deleting or (volume.replaces and volume.replaces.name != volume.name)
-    return volume.protected and not is_spare
+    return volume.protected and not volume.is_spare
 
 
 def _is_harmless(context: PlanningContext, request: r.ChangeRequest, volume: Volume) -> bool:

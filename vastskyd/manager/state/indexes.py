@@ -72,6 +72,7 @@ _GROUPS: Final[dict[type, dict[str, Callable[[Any], Collection[Any]]]]] = {
         "requiring": lambda v: (requirements_of(v),) if v.standby or v.uses else (),
         "used_on": lambda v: v.uses and [use.node for use in v.uses],
         "store_parts": lambda v: (v.serving.store.store,) if v.serving and v.serving.store else (),
+        "followers": lambda v: (v.follows,) if v.follows and not v.is_spare else (),
         "splits": lambda v: (v.split_from,) if v.split_from else (),
         "tagged": _tags,
         "crowded": lambda v: [(n, v.disk_class, v.sector_bytes)] if (n := v.crowded_racks) else (),
@@ -101,7 +102,7 @@ class Indexes:
     standby, `named` the volumes by name, and `scheduled` those with a snapshot schedule or backups.
     `used_on` holds the shared volumes that each host uses, and `splits` the volumes by
     `split_from`. `standby_legs` holds the volumes by the result of that function.
-    `requiring` groups the volumes that can fail over.
+    `requiring` groups the volumes that can fail over, and `followers` the volumes by `follows`.
     `store_parts` holds the volumes of each object store, and `auto_legs` those with that setting.
     `outside_class` holds the volumes with legs on disks of another class, and `crowded` those with
     `crowded_racks`, by that number, class and sector size.
@@ -129,6 +130,7 @@ class Indexes:
     requiring: dict[Requirements, frozenset[VolumeId]]
     used_on: dict[NodeId, frozenset[VolumeId]]
     store_parts: dict[VolumeId, frozenset[VolumeId]]
+    followers: dict[VolumeId, frozenset[VolumeId]]
     splits: dict[VolumeId, frozenset[VolumeId]]
     tagged: dict[str, frozenset[VolumeId]]
 

@@ -96,6 +96,7 @@ _ROWS: Final[Mapping[tuple[type[Record], ...], RequestClass]] = {
     (r.SetLabels,): RequestClass(_VOLUME, _begins_import),
     (r.CloneVolume, r.RenameVolume): RequestClass(_VOLUME | _NAME, _never),
     (r.ReplaceVolume,): RequestClass(_VOLUME | {"replacement": Subject.VOLUME}, _always),
+    (r.SetFollow,): RequestClass(_VOLUME | {"main": Subject.VOLUME}, _never),
     (r.CreateSnapshotGroup,): RequestClass({"volumes": Subject.VOLUME}, _never),
     (r.ListBackups, r.VerifyBackups): RequestClass({"volume": Subject.BACKUP}, _never),
     (r.DeleteBackup,): RequestClass({"backup": Subject.BACKUP}, _never),

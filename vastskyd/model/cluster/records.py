@@ -503,11 +503,18 @@ class Volume(SparseRecord):
     amended: tuple[str, ...] = ()
     """The fields that were changed while it was in doubt after the last recovery."""
     remount: Remount | None = None
+    follows: VolumeId = VolumeId("")
+    """The identity of its main volume (manager/state/groups/members.py)."""
 
     @property
     def repository(self) -> VolumeId:
         """The id under which it is backed up."""
         return self.identity or self.id
+
+    @property
+    def is_spare(self) -> bool:
+        """Whether it is deleted, or is a compaction's copy that has not replaced its source yet."""
+        return self.deleting or (self.replaces is not None and self.replaces.name != self.name)
 
     @property
     def header_bytes(self) -> int:

@@ -118,6 +118,14 @@ class Capability(Enum):
         ),
         for_repair=False,
     )
+    FOLLOWERS = Row(
+        "`--follow`",
+        "0.10.0",
+        Scope.ALL,  # storage hosts record it for a rebuild of the database
+        roles=_MANAGER_AND_HEAD,
+        volumes=lambda volume: volume.follows,
+        for_repair=False,
+    )
     REPORTED = Row(
         "this kind of volume",
         roles=(Role.HEAD, Role.STORAGE),

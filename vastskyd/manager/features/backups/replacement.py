@@ -30,7 +30,7 @@ def replace_volume(context: PlanningContext, request: ReplaceVolume) -> None:
     check_volume(context, heir, [each for each in values if values[each] != getattr(new, each)])
     for extension in context.extensions:
         extension.on_deleted(context, new)  # its own backups remain under its former identity
-    stopped = replace(old, name=name, serving=None, schedule=None, backups=())
+    stopped = replace(old, name=name, serving=None, schedule=None, backups=(), follows="")
     context.records.update(stopped, identity=new_volume_id(context))
     context.records.put(heir)
     if new.lost_ranges:

@@ -360,6 +360,18 @@ class SetStandby(ChangeRequest):
     """All heads to fail over to, in order of preference; `any` for all suitable heads."""
 
 
+class SetFollow(ChangeRequest):
+    """Makes a volume follow a main volume, or independent again."""
+
+    volume: str
+    main: str
+    """The main volume, with which this one attaches, moves, fails over and is backed up. API: Empty
+    for none."""
+
+    def named_volumes(self) -> tuple[str, ...]:
+        return (self.volume, self.main) if self.main else (self.volume,)
+
+
 class SetVolume(JobRequest):
     """Changes several settings of a volume, or none if one is refused. Omitted ones stay."""
 
