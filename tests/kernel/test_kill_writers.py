@@ -21,11 +21,12 @@ from tests.waiting import HANG_LIMIT_S, block_until
 from vastskyd.kernel import kill_writers
 from vastskyd.kernel.devicemapper.device_mapper import LinuxDeviceMapper
 from vastskyd.kernel.file_location import locate
-from vastskyd.kernel.stacks import servers
+from vastskyd.kernel.stacks import processes, servers
 from vastskyd.kernel.stacks.probes import probe
 from vastskyd.kernel.stacks.stack import Stack
-from vastskyd.model.errors import DeviceError
+from vastskyd.model.errors import DeviceError, UnstoppableError
 from vastskyd.model.units import MIB
+from vastskyd.ports.devicemapper import AtRisk
 
 FENCE = """
 import sys
@@ -452,6 +453,38 @@ def test_a_page_fault_on_another_device_does_not_hang_the_search(site, tmp_path_
             assert "a mapped file that cannot be identified" in Site(site.space, device).fence()
     finally:
         site.sh("fsfreeze --unfreeze volume")
+
+
+@pytest.mark.long
+def test_the_stalled_writers_of_two_volumes_do_not_protect_each_other(site, tmp_path_factory):
+    site.sh(f"{EXT4}; sync --file-system volume")
+    with loop_device(tmp_path_factory.mktemp("second"), 32 * MIB) as device:
+        site.sh(f"mkdir second; mkfs.ext4 -q {device}; mount {device} second")
+        site.sh("head -c 4096 /dev/zero >second/file; sync --file-system second")
+        programs = [site.start(STALL, path) for path in (VOLUME, "/mnt/second/file")]
+        site.sh("fsfreeze --freeze volume; fsfreeze --freeze second")
+        try:
+            for program in programs:
+                ask(program, "meanwhile(libc.memset, address, 1, 1)")
+                ask(program, "meanwhile(libc.mprotect, address, 4096, mmap.PROT_READ)")
+            assert processes.STALLED in site.fence()
+            assert processes.STALLED not in Site(site.space, device).fence()
+            assert processes.STALLED not in site.fence()
+        finally:
+            site.sh("fsfreeze --unfreeze volume; fsfreeze --unfreeze second; umount --lazy second")
+
+
+def test_a_process_that_stalls_after_the_first_search_keeps_the_writes_blocked(
+    tmp_path, monkeypatch
+):
+    stalled = processes.User(os.getpid() + 1, "late", doubt=processes.STALLED)
+    searches = iter([[], [stalled]])
+    monkeypatch.setattr(processes, "users", lambda stack: next(searches))
+    monkeypatch.setattr(processes, "is_dying", lambda pid: False)
+    monkeypatch.setattr(kill_writers.opens, "open_count", lambda name: 1)
+    monkeypatch.setattr(kill_writers.opens, "unexplained", lambda *_: [])
+    with loop_device(tmp_path, MIB) as device, pytest.raises(UnstoppableError, match="late"):
+        kill_writers.end_writers(Path(device).name, AtRisk.FLUSHES)
 
 
 async def test_volumes_are_searched_one_at_a_time():

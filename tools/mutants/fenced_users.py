@@ -101,6 +101,20 @@ MUTANTS = (
         _KERNEL + "a_shell_in_its_directory_is_spared_and_cannot_sync[ext4]",
     ),
     _fence(
+        "late-stall",
+        "a process that stalls between two searches is ignored",
+        _WRITERS,
+        ("e.doubt == processes.STALLED", "False"),
+        _KERNEL + "a_process_that_stalls_after_the_first_search_keeps_the_writes_blocked",
+    ),
+    _fence(
+        "stalled-writers",
+        "the searches of two volumes wait for each other's stalled writers",
+        _WRITERS,
+        ("if is_only_stalled:", "if False:"),
+        _KERNEL + "the_stalled_writers_of_two_volumes_do_not_protect_each_other",
+    ),
+    _fence(
         "readers",
         "a program that could sync a read-only descriptor is spared",
         _WRITERS,

@@ -33,6 +33,8 @@ class _Findings(NamedTuple):
     users: list[User]
     doubts: list[str]
     unexplained: list[opens.Unexplained]
+    is_only_stalled: bool
+    """Whether there are doubts, but only because some processes' mappings cannot be read."""
 
 
 def end_writers(kernel_name: str, at_risk: AtRisk = AtRisk.NOTHING) -> tuple[str, ...]:
@@ -54,17 +56,21 @@ def _end_writers(kernel_name: str, at_risk: AtRisk) -> tuple[str, ...]:
     if at_risk is AtRisk.NOTHING or (at_risk is AtRisk.WRITES and _has_no_writes(kernel_name)):
         _kill_all(Stack([kernel_name]), killed, _is_writer)
         return _names(killed)
-    # A kill hides the opens of its victim, so nothing is killed while a doubt remains.
-    stack, users, doubts, unexplained = _account_for_users(kernel_name)
+    # A kill hides the opens of its victim, so nothing is killed while an open is unexplained.
+    stack, users, doubts, unexplained, is_only_stalled = _account_for_users(kernel_name)
+    if is_only_stalled:  # the searches of two volumes would wait for each other's writers
+        _kill_some(users, killed, _is_stalled_writer)
     _refuse(kernel_name, doubts + [each.description for each in unexplained])
     _kill_some(users, killed, _is_writer)
     if stack.has_root():
-        _kill_all(stack, killed, _is_writer)
+        users = _kill_all(stack, killed, _is_writer)
     else:
         file_systems.shut_down(stack)
-        _kill_all(stack, killed, _may_see_result)
-    # A server may have accepted a request before the file systems were shut down.
-    _refuse(kernel_name, [each.name for each in servers(stack.refreshed()) if each.name])
+        users = _kill_all(stack, killed, _may_see_result)
+    # A server may have accepted a request before the file systems were shut down, and a process
+    # may have stalled since it was examined.
+    late = [each.name for each in servers(stack.refreshed()) if each.name]
+    _refuse(kernel_name, late + _doubts([e for e in users if e.doubt == processes.STALLED]))
     return _names(killed)
 
 
@@ -98,14 +104,24 @@ def _search(name: str) -> _Findings:
     before = opens.opens_of(stack)
     users, serving = processes.users(stack), servers(stack)
     counts = {each: max(count, before[each]) for each, count in opens.opens_of(stack).items()}
-    doubtful = (each for each in users if each.doubt and not (each.writes or each.is_spared))
     doubts = [each.name for each in serving if each.name] + opens.foreign_holders(stack)
-    doubts += [f"{e}, which {e.doubt}" for e in doubtful if not processes.is_dying(e.pid)]
-    return _Findings(stack, users, doubts, list(opens.unexplained(stack, counts, users, serving)))
+    doubts += _doubts(users)
+    unexplained = list(opens.unexplained(stack, counts, users, serving))
+    is_only_stalled = not unexplained and all(e.endswith(processes.STALLED) for e in doubts)
+    return _Findings(stack, users, doubts, unexplained, bool(doubts) and is_only_stalled)
+
+
+def _doubts(users: list[User]) -> list[str]:
+    doubtful = (each for each in users if each.doubt and not (each.writes or each.is_spared))
+    return [f"{e}, which {e.doubt}" for e in doubtful if not processes.is_dying(e.pid)]
 
 
 def _is_writer(user: User) -> bool:
     return user.writes
+
+
+def _is_stalled_writer(user: User) -> bool:
+    return user.writes and processes.is_stalled(user.pid)
 
 
 def _may_see_result(user: User) -> bool:
@@ -123,12 +139,18 @@ def _is_needed(user: User) -> bool:
     return user.name == "(udev-worker)" or "fsfreeze --" in command.replace("\0", " ")
 
 
-def _kill_all(stack: Stack, killed: dict[int, str], is_victim: Callable[[User], bool]) -> None:
-    """Parents may start new processes. Only the writers among these are killed, since a reader
-    exits at once, and could be started again for ever."""
+def _kill_all(
+    stack: Stack, killed: dict[int, str], is_victim: Callable[[User], bool]
+) -> list[User]:
+    """Returns the users that the last round has found.
+
+    Parents may start new processes. Only the writers among these are killed, since a reader exits
+    at once, and could be started again for ever.
+    """
     for _ in range(_ROUNDS_MAX):
-        if not _kill_some(processes.users(stack.refreshed()), killed, is_victim):
-            return
+        users = processes.users(stack.refreshed())
+        if not _kill_some(users, killed, is_victim):
+            return users
         is_victim = _is_writer
     names = ", ".join(_names(killed))
     raise DeviceError(f"new programs keep writing to {stack.devices[0]}: {names}")

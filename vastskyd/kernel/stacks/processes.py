@@ -26,6 +26,7 @@ _REGISTERED = re.compile(r"^UserFiles:\s*(\d+)\n((?: *\d+: .*\n)*)", re.MULTILIN
 _NOT_STORED = re.compile(r"<none>|(TCP|UDP|UNIX|NETLINK|PACKET|MPTCP)[-\w]*|\[.*\]|\w+:\[.*\]|")
 _BDI = Path("/sys/class/bdi")
 _SIGKILL_BIT, _PF_EXITING, _PF_KTHREAD = 1 << 8, 0x4, 0x200000
+STALLED = "waits for I/O to a mapped file that cannot be identified"
 
 
 class Descriptor(NamedTuple):
@@ -81,6 +82,11 @@ def memory_attribute(pid: int, path: Path) -> str | None:
         return sysfs.attribute(path) or ""
 
     return probe(str(path), read) if waits_for_io(pid) else read()
+
+
+def is_stalled(pid: int) -> bool:
+    """Returns whether the process's mappings cannot be read."""
+    return memory_attribute(pid, PROC / str(pid) / "maps") is None
 
 
 def is_dying(pid: int) -> bool:
@@ -176,7 +182,7 @@ class _Search:
     def _add_mappings(self, user: User, thread: Path) -> None:
         """A line of `maps` reads "7f..-7f.. rw-s 00000000 fd:04 12 /srv/data/file"."""
         if (text := memory_attribute(user.pid, thread / "maps")) is None:
-            user.doubt = user.doubt or "waits for I/O to a mapped file that cannot be identified"
+            user.doubt = user.doubt or STALLED
             return
         for line in filter(self._is_of_interest, text.split("\n")):
             fields = line.split(maxsplit=5)
