@@ -270,13 +270,26 @@ def test_only_a_group_from_another_head_follows_an_unchanged_uid(base, is_new, g
     assert contents(top)["own"][:2] == (4001, gid)
 
 
-def test_a_group_of_a_volume_without_a_record_survives_a_move_there_and_back(base):
+@pytest.mark.parametrize("others", [[], [(4005, 4005)], [(4002, 4007), (4001, 4002)]])
+def test_a_group_of_a_volume_without_a_record_survives_moves_and_the_return(base, others):
     top = populate(base / "volume", 4001, 4002)
-    (top / "directory/program").unlink()
     before = contents(top)
-    owners.set_owner(str(top), "db", 4001, 4002)
+    for ids in [(4001, 4002), *others]:
+        owners.set_owner(str(top), "db", *ids)
     mount(top, 4001)
     assert contents(top) == before
+
+
+def test_the_first_mount_gives_no_file_to_a_chosen_group_of_the_top_directory(base):
+    top = base / "volume"
+    top.mkdir()
+    (top / "key").touch()
+    os.chown(top, 4001, 33)
+    os.chown(top / "key", 0, 4001)
+    mount(top, 4001)
+    assert contents(top)["key"][:2] == (0, 4001)
+    mount(top, 4005)
+    assert contents(top)["key"][:2] == (0, 4005)
 
 
 def test_a_new_owners_group_is_not_exchanged(base):

@@ -197,7 +197,12 @@ def _is_roots_link(path: str) -> bool:
 
 class _Volume:
     """`record` has the owner's `name` and `ids` at the last mount, the `displaced` IDs, and the
-    steps that have `begun`. These are `unmarked` if there was no space for _MARKER."""
+    steps that have `begun`. These are `unmarked` if there was no space for _MARKER.
+
+    The first mount cannot tell whether the top directory's group was chosen, or is the account's on
+    another head. If files already have the account's group, it changes only the top directory, and
+    records both groups as `unsettled`. A head on which the account has the former one undoes that.
+    """
 
     def __init__(self, top: str) -> None:
         self.top, self.marker = top, f"{top}/{_MARKER}"
@@ -304,27 +309,38 @@ class _Volume:
         is_recorded = "ids" in self.record and present[0] in ("u0", self.record["ids"][0])
         former = tuple(self.record["ids"]) if is_recorded else present
         displaced = self.record["displaced"] if is_recorded else {}
+        is_new = self.record.get("name", name) != name or (is_new and not is_recorded)
+        unsettled = self.record.get("unsettled", []) if is_recorded and not is_new else []
+        is_undone = unsettled[:1] == [wanted[1]]
+        targets = (wanted[0], unsettled[1]) if is_undone else wanted
         # Root's files belong to no service, and root needs none of its own.
-        pairs = () if "u0" in (former[0], wanted[0]) else zip(former, wanted, strict=True)
+        pairs = () if "u0" in (former[0], wanted[0]) else zip(former, targets, strict=True)
         moves = {old: new for old, new in pairs if old != new and "g0" not in (old, new)}
         used = _used_ids(self.top) if moves else set()
         moves = {old: new for old, new in moves.items() if old in used}
-        is_new = self.record.get("name", name) != name or (is_new and not is_recorded)
-        is_unclear = bool(moves) and former[0] == wanted[0] and not is_recorded
-        if is_new or (is_unclear and wanted in map(_ids, _files(self.top))):
+        if moves and former[0] == wanted[0] and wanted[1] in used and not (is_recorded or is_new):
+            unsettled, moves = [former[1], wanted[1]], {}
+        if is_new:
             # Nothing shows that these IDs are another head's, so none is exchanged.
-            keeps_files = is_new and wanted[0] in used
+            keeps_files = wanted[0] in used
             moves = {old: new for old, new in moves.items() if not (keeps_files or new in used)}
         if moves:
             steps, displaced = plan(moves, used, displaced)
-            self.change(steps, wanted)
+            self.change(steps, targets)
             for new in steps[0]:
                 sys.stdout.write(
                     f"other files had the ID {new} of {name}; they keep a separate one\n"
                 )
-        if not is_recorded or _ids(self.top)[0] != wanted[0]:
+        if not is_recorded or is_undone or _ids(self.top)[0] != wanted[0]:
             os.chown(self.top, int(wanted[0][1:]), int(wanted[1][1:]))
-        if not self.save(name=name, ids=list(wanted), displaced=displaced, begun=[]):
+        self.finish(name, wanted, displaced, [] if is_undone else unsettled)
+
+    def finish(
+        self, name: str, ids: tuple[str, str], displaced: Step, unsettled: list[str]
+    ) -> None:
+        if not self.save(
+            name=name, ids=list(ids), displaced=displaced, unsettled=unsettled, begun=[]
+        ):
             _remove(self.top, _RECORD)
             self.flush()
         self.unmark()
