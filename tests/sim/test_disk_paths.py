@@ -17,7 +17,8 @@ from vastskyd.model.api import requests
 from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.errors import ConflictError, DeviceError, ExistsError, InvalidError
 from vastskyd.model.units import MIB
-from vastskyd.simulator.kernel.disks import DiskBlock, FakeDisks, FakeMedia
+from vastskyd.simulator.kernel.disk_port import FakeDisks
+from vastskyd.simulator.kernel.disks import DiskBlock, FakeMedia
 
 
 class SecondPath(DiskBlock):

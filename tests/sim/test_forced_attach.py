@@ -23,7 +23,7 @@ from vastskyd.model.cluster.records import JOINING_ROLES, LegState
 from vastskyd.model.errors import DeviceError
 from vastskyd.model.units import MIB, TIB
 from vastskyd.simulator.kernel.array_members import LegBitmap
-from vastskyd.simulator.kernel.disks import FakeDisks
+from vastskyd.simulator.kernel.disk_port import FakeDisks
 from vastskyd.simulator.reinstallation import join, reinstall
 
 

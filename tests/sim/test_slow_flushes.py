@@ -25,7 +25,7 @@ from vastskyd.model.api import requests
 from vastskyd.model.cluster.flushes import classify
 from vastskyd.model.cluster.records import CacheMode, Layout, Transport
 from vastskyd.model.errors import DeviceError
-from vastskyd.simulator.kernel.disks import FakeDisks
+from vastskyd.simulator.kernel.disk_port import FakeDisks
 from vastskyd.simulator.kernel.exports import FakeExports
 
 

@@ -12,7 +12,7 @@ from typing import Any
 from vastskyd.model.cluster.records import Node
 from vastskyd.model.errors import ConflictError, NotLeadingError, UnreachableError
 from vastskyd.model.ids import NodeId
-from vastskyd.model.state.reported_state import MemberCondition, MemberReport
+from vastskyd.model.state.member_report import MemberCondition, MemberReport
 from vastskyd.ports.shared_records import MEMBER_PORT, SharedLimits
 from vastskyd.ports.store import is_well_formed
 from vastskyd.simulator.faults import Door

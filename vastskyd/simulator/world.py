@@ -23,7 +23,8 @@ from vastskyd.ports.store import DatabaseFile, Store
 from vastskyd.simulator.backup_targets import FakeBackupRunner, FakeTarget
 from vastskyd.simulator.faults import DaemonCrash, Door, FaultPlan, NoFaults
 from vastskyd.simulator.kernel.contents import Contents
-from vastskyd.simulator.kernel.disks import FAST_ZERO_BYTES_S, FakeDisks, FakeMedia
+from vastskyd.simulator.kernel.disk_port import FakeDisks
+from vastskyd.simulator.kernel.disks import FAST_ZERO_BYTES_S, FakeMedia
 from vastskyd.simulator.kernel.exports import FakeExports
 from vastskyd.simulator.kernel.host import FakeHost, FakeKernel
 from vastskyd.simulator.kernel.smart import FakeSmart

@@ -22,7 +22,8 @@ from vastskyd.simulator.kernel.devicemapper.copies import FakeCopyDm
 from vastskyd.simulator.kernel.devicemapper.crypt import FakeCrypt
 from vastskyd.simulator.kernel.devicemapper.device import DmBlock
 from vastskyd.simulator.kernel.devicemapper.pools import FakeThinPools
-from vastskyd.simulator.kernel.disks import DiskBlock, FakeDisks, FakeMedia
+from vastskyd.simulator.kernel.disk_port import FakeDisks
+from vastskyd.simulator.kernel.disks import DiskBlock, FakeMedia
 from vastskyd.simulator.kernel.export_server import Network, ServerProcess
 from vastskyd.simulator.kernel.exports import FakeExports
 from vastskyd.simulator.kernel.nbd import FakeNbd, NbdBlock

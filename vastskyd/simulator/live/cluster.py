@@ -23,7 +23,8 @@ from vastskyd.model.units import GIB
 from vastskyd.node.cluster_node import ClusterNode, Tuning
 from vastskyd.node.manager_client import across_restarts, with_key
 from vastskyd.simulator.cluster import DaemonCluster, Shape, with_default_managers
-from vastskyd.simulator.kernel.disks import DiskBlock, FakeDisks, FakeMedia
+from vastskyd.simulator.kernel.disk_port import FakeDisks
+from vastskyd.simulator.kernel.disks import DiskBlock, FakeMedia
 from vastskyd.simulator.loop import EPOCH_S, SimClock
 from vastskyd.simulator.world import DaemonPorts, World
 
