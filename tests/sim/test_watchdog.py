@@ -78,7 +78,7 @@ async def test_manager_whose_iteration_hangs_is_stuck(cluster: SimCluster) -> No
     keeper = cluster.members[cluster.manager].manager
     assert keeper is not None
     manager = keeper._current
-    await manager._pass_done.acquire()  # type: ignore[union-attr]
+    await manager._polls._pass_done.acquire()  # type: ignore[union-attr]
     assert await watched(cluster, STEP_MAX_S + 30) == {f"{cluster.manager}/manager"}
 
 

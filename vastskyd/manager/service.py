@@ -27,6 +27,7 @@ from vastskyd.manager.early_requests import answer_when_ready
 from vastskyd.manager.event_log import log_event
 from vastskyd.manager.features.new_addresses import check_new_address
 from vastskyd.manager.features.table import EXTENSIONS, HEAD_QUERIES, JOB_TYPES
+from vastskyd.manager.long_polls import LongPolls
 from vastskyd.manager.managers import begin_generation
 from vastskyd.manager.network_monitor import NetworkMonitor
 from vastskyd.manager.probes import Probes
@@ -50,8 +51,6 @@ from vastskyd.manager.state_sender import StateSender
 from vastskyd.manager.statistics import Statistics
 from vastskyd.model.ages import Stamp
 from vastskyd.model.api import requests
-from vastskyd.model.api import views as answers
-from vastskyd.model.api.requests.base import long_poll_s
 from vastskyd.model.api.statistics import ShowStatistics
 from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.errors import (
@@ -147,9 +146,7 @@ class Manager:
             node, peers, clock, lambda: self._state.nodes, self._due.set, self._watchdog.slowdown
         )
         self._returning = ReturningHosts(peers, clock, self._watchdog, self._context, self._readmit)
-        self._pass_done = asyncio.Condition()
-        # Increases whenever a view may have changed. It starts at a new value after a restart.
-        self._view_revision = int(clock.now_s() * 1000)
+        self._polls = LongPolls(clock, self._context, self._changes)
         self._knows_all = False
         self._await_nodes(was_tracked)
         self._awaited = set(self._state.nodes)
@@ -223,8 +220,7 @@ class Manager:
             tasks = (networks, returning, checklists, *self._sender.pushes.values())
             for task in tasks:
                 task.cancel()
-            async with self._pass_done:  # long polls continue on the restarted manager
-                self._pass_done.notify_all()
+            await self._polls.wake()  # they continue on the restarted manager
             stops = (self._probes.stop(), self._restarts.stop())
             await asyncio.gather(*tasks, *stops, return_exceptions=True)
 
@@ -257,8 +253,7 @@ class Manager:
             return  # it is cancelled soon
         self._probes.probe_offline_nodes()
         self._returning.check()
-        async with self._pass_done:
-            self._pass_done.notify_all()
+        await self._polls.wake()
 
     async def _reconcile(self) -> None:
         if not self._sender.revision:
@@ -399,7 +394,7 @@ class Manager:
         if context.records.changed:
             await self._store.commit(context.records)
             known, self._state = self._state.events, context.records
-            self._view_revision += 1
+            self._polls.note_change()
             self._pending.follow(self._state)
             running = {job.id for job in self._state.jobs.values() if job.state is JobState.RUNNING}
             self._job_timers = {k: s for k, s in self._job_timers.items() if k[0] in running}
@@ -435,7 +430,7 @@ class Manager:
         if up:  # reports of older revisions no longer count
             node_status = replace(node_status, session_revision=self._sender.revision + 1)
         self._node_status[node] = node_status
-        self._view_revision += 1
+        self._polls.note_change()
         self._pending.add_session(self._state, node, is_seen=node_status.seen)
         self._sender.session_changed(node, up)
         self._ages.session_changed(node)
@@ -471,7 +466,7 @@ class Manager:
         self._last_reports[node] = (report.life, report.sequence)
         if after != node_status:
             self._node_status[node] = after
-            self._view_revision += 1
+            self._polls.note_change()
             self._pending.add_report(self._state, node, node_status, after)
             self._due.set()
 
@@ -530,9 +525,9 @@ class Manager:
             case requests.ShowStatus():
                 return self._store.with_error(views.show_status(self._context(), request))
             case requests.ShowJob():
-                return await self._watch_job(request)
+                return await self._polls.watch_job(request)
             case requests.ShowRevision():
-                return await self._watch_revision(request)
+                return await self._polls.watch_revision(request)
             case ShowStatistics() | requests.ShowLoad():
                 return await self._statistics.show(self._state, request)
         raise InvalidError(f"the manager does not handle {peer_requests.method_of(type(request))}")
@@ -570,25 +565,3 @@ class Manager:
             hint = "`vastskyctl job list` shows the progress; repeat the command afterwards"
             raise EndedError(f"{node} is still giving up the manager role", hint=hint)
         return answer
-
-    async def _watch_job(self, request: requests.ShowJob) -> answers.JobList:
-        deadline_s = self._clock.monotonic_s() + long_poll_s(request.wait_s)
-        while True:
-            shown = views.show_job(self._context(), JobId(request.job))
-            if not shown.jobs[0].goes_on_as(request.seen) or not await self._next_pass(deadline_s):
-                return shown
-
-    async def _watch_revision(self, request: requests.ShowRevision) -> requests.Revision:
-        deadline_s = self._clock.monotonic_s() + long_poll_s(request.wait_s)
-        while self._view_revision == request.known and await self._next_pass(deadline_s):
-            pass
-        return requests.Revision(revision=self._view_revision)
-
-    async def _next_pass(self, deadline_s: float) -> bool:
-        """Waits for the end of a pass. Returns False after the deadline."""
-        if (left_s := deadline_s - self._clock.monotonic_s()) <= 0:
-            return False
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(left_s), self._pass_done:
-                await self._pass_done.wait()
-        return not self._changes.has_ended
