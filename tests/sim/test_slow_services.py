@@ -19,7 +19,7 @@ from tests.sim.served import (
 from tests.sim.shapes import simulated
 from tests.tiers import long_except
 from vastskyd.model.api import requests
-from vastskyd.model.state.reported_state import SLOW_START_S
+from vastskyd.model.state.service_report import SLOW_START_S
 from vastskyd.simulator.kernel import volume_target
 
 HOUR_S = 3600.0

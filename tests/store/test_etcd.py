@@ -19,7 +19,7 @@ from vastskyd.kernel.clock import SystemClock
 from vastskyd.model.cluster.records import Node, Role
 from vastskyd.model.errors import ConflictError, NoSpaceError, NotLeadingError, UnreachableError
 from vastskyd.model.ids import ClusterId, NodeId
-from vastskyd.model.state.reported_state import MemberCondition
+from vastskyd.model.state.member_report import MemberCondition
 from vastskyd.model.units import MIB
 from vastskyd.peers.ca import CertificateAuthority, NodeKey
 from vastskyd.ports.shared_records import SharedLimits
@@ -103,7 +103,7 @@ async def found(host: ManagerHost, token: str = "first") -> None:
 
 
 async def add(leader: ManagerHost, other: ManagerHost) -> None:
-    """As manager/manager_changes.py does."""
+    """As manager/leadership/manager_changes.py does."""
     async with asyncio.timeout(LIMIT_S):
         while True:
             try:

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from vastskyd.model.state.reported_state import MemberCondition
+from vastskyd.model.state.member_report import MemberCondition
 from vastskyd.store.etcd.diagnosis import diagnose_log, lack_of_space
 
 

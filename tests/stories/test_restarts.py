@@ -11,7 +11,7 @@ from tests.stories.site_fixtures import MOUNT, Site, story
 from tests.tiers import long_except
 from vastskyd.head.volume_services import POLL_S, STABLE_S
 from vastskyd.model.api import requests
-from vastskyd.model.state.reported_state import SLOW_START_S
+from vastskyd.model.state.service_report import SLOW_START_S
 
 UNIT = "db.service"
 

@@ -29,7 +29,7 @@ MUTANTS = (
     mutant(
         "storage-hosts-are-trusted",
         "a storage host changes the cluster",
-        "vastskyd/manager/supervisor.py",
+        "vastskyd/manager/leadership/supervisor.py",
         ("return access_of(records).trusts(peer)", "return True"),
         f"{_STORAGE}::test_a_storage_host_acts_only_for_itself",
     ),

@@ -24,7 +24,7 @@ MUTANTS = (
     mutant(
         "founding-trusts-storage-hosts",
         "a restricted host creates a token for a head",
-        "vastskyd/manager/supervisor.py",
+        "vastskyd/manager/leadership/supervisor.py",
         ("case FoundingMode():", "case FoundingMode() if False:"),
         f"{_SIMULATED}::test_sealed_settings_and_keys_are_named",
     ),

@@ -4,7 +4,7 @@ from tools.mutants.mutant import mutant
 
 _MAJORITY = "tests/sim/test_lost_majority.py"
 _SPLIT = "tests/sim/test_split_brain.py"
-_SUPERVISOR = "vastskyd/manager/supervisor.py"
+_SUPERVISOR = "vastskyd/manager/leadership/supervisor.py"
 
 MUTANTS = (
     mutant(
@@ -45,7 +45,7 @@ MUTANTS = (
     mutant(
         "history-is-not-authenticated",
         "a restricted host stops the managers with an invented history",
-        "vastskyd/manager/rivals.py",
+        "vastskyd/manager/leadership/rivals.py",
         ("is_trusted = access_of(records).trusts(peer)", "is_trusted = True"),
         f"{_MAJORITY}::test_restricted_host_cannot_invent_a_history",
     ),
@@ -80,7 +80,7 @@ MUTANTS = (
     mutant(
         "history-below-disks",
         "a clock in the past starts an earlier history",
-        "vastskyd/manager/supervisor.py",
+        "vastskyd/manager/leadership/supervisor.py",
         ("History(number=d.history)", "History()"),
         "tests/sim/test_wrong_clocks.py::test_new_history_is_later_than_those_on_the_disks",
     ),

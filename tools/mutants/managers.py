@@ -47,14 +47,14 @@ MUTANTS = (
     mutant(
         "members-intact-one-is-deleted",
         "a member that is only stopped loses its data",
-        "vastskyd/manager/manager_changes.py",
+        "vastskyd/manager/leadership/manager_changes.py",
         ("member.condition is MemberCondition.DAMAGED", "member.has_failed"),
         f"{_MEMBERS}::test_dead_member_is_reported_and_keeps_its_data",
     ),
     mutant(
         "members-rebuilt-without-majority",
         "a damaged member is removed while the others need its vote",
-        "vastskyd/manager/manager_changes.py",
+        "vastskyd/manager/leadership/manager_changes.py",
         (" if not self._supervisor.status_of(node).is_member_down]", "]"),
         f"{_MEMBERS}::test_nothing_is_deleted_unless_the_others_have_a_majority",
     ),
@@ -68,7 +68,7 @@ MUTANTS = (
     mutant(
         "managers-empty-etcd-is-led",
         "a new manager leads before the records were moved to etcd",
-        "vastskyd/manager/manager_changes.py",
+        "vastskyd/manager/leadership/manager_changes.py",
         ("        await self._members.reserve()\n        if await", "        if await"),
         f"{_CHANGES}::test_nobody_leads_before_the_records_are_in_etcd",
     ),
@@ -124,28 +124,28 @@ MUTANTS = (
     mutant(
         "managers-check-deletes-member",
         "the check before a retry replaces an etcd member that is in use",
-        "vastskyd/manager/manager_retries.py",
+        "vastskyd/manager/leadership/manager_retries.py",
         (" or self._supervisor.shares_records", ""),
         f"{_RACKS}::test_a_failed_move_keeps_three_managers",
     ),
     mutant(
         "managers-stalled-leader-ignores-successor",
         "a leader with a hung disk keeps answering after it was replaced",
-        "vastskyd/manager/lease.py",
+        "vastskyd/manager/leadership/lease.py",
         ("not is_unopposed()", "False"),
         f"{_SLOW}::test_failed_leader_is_replaced_after_one_lease",
     ),
     mutant(
         "managers-slow-leadership-circles",
         "a slow leader hands over to managers that are as slow",
-        "vastskyd/manager/manager_changes.py",
+        "vastskyd/manager/leadership/manager_changes.py",
         ("member_delay_s < self._limits.election_s", "member_delay_s < math.inf"),
         f"{_SLOW}::test_slow_leader_yields_only_to_fast_managers",
     ),
     mutant(
         "managers-slow-standby-never-leads",
         "slow standbys wait forever for a leader with a hung disk",
-        "vastskyd/manager/standby.py",
+        "vastskyd/manager/leadership/standby.py",
         ("self._vacant_s + self._shared.limits.lease_s", "math.inf"),
         f"{_SLOW}::test_slow_standbys_wait_for_a_hung_leader_only_briefly",
     ),
@@ -159,7 +159,7 @@ MUTANTS = (
     mutant(
         "managers-removed-node-has-no-vote",
         "a needed member is removed while a dead host still counts towards the majority",
-        "vastskyd/manager/manager_changes.py",
+        "vastskyd/manager/leadership/manager_changes.py",
         ("for each in listed if listed[each]}", "for each in listed if each in nodes}"),
         "tests/sim/test_displaced_managers.py::test_a_dead_manager_is_removed_with_its_disks",
     ),
@@ -220,7 +220,7 @@ MUTANTS = (
     mutant(
         "managers-needed-vote-is-removed",
         "a manager that only restarts is removed, and the others have no majority",
-        "vastskyd/manager/manager_changes.py",
+        "vastskyd/manager/leadership/manager_changes.py",
         ("if not await self._is_majority_alive([voters", "if not bool([voters"),
         "tests/sim/test_manager_changes.py"
         "::test_restarting_manager_is_not_removed_while_another_is_down[three-0]",

@@ -17,12 +17,8 @@ from vastskyd.model.cluster.object_services import GatewayReport
 from vastskyd.model.cluster.serving import Share
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.state.desired_state import HeadDesiredState, VolumeSpec
-from vastskyd.model.state.reported_state import (
-    LegCondition,
-    ServiceReport,
-    VolumeCondition,
-    VolumeStatus,
-)
+from vastskyd.model.state.reported_state import LegCondition, VolumeCondition, VolumeStatus
+from vastskyd.model.state.service_report import ServiceReport
 from vastskyd.ports.host import ALL_DEVICES, Clock
 from vastskyd.ports.tasks import cancel_all
 from vastskyd.ports.unexpected_errors import as_vastsky_error

@@ -16,7 +16,7 @@ from vastskyd.model.cluster.object_services import GatewayReport
 from vastskyd.model.cluster.stores import foreign_cause
 from vastskyd.model.errors import TEXT_LENGTH_MAX, BusyError, LateError, VastskyError
 from vastskyd.model.ids import VolumeId
-from vastskyd.model.state.reported_state import SLOW_START_S, ServiceReport
+from vastskyd.model.state.service_report import SLOW_START_S, ServiceReport
 from vastskyd.ports.host import Clock
 from vastskyd.ports.tasks import cancel_all
 from vastskyd.ports.unexpected_errors import as_vastsky_error

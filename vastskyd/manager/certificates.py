@@ -64,7 +64,7 @@ ApplyTrust = Callable[[peer_requests.TellTrust], Awaitable[peer_requests.Trustin
 
 
 class Records(Protocol):
-    """The manager, as manager/supervisor.py provides it. `records` is None in recovery mode."""
+    """The manager, as `ManagerSupervisor` provides it. `records` is None in recovery mode."""
 
     @property
     def records(self) -> ClusterState | None: ...

@@ -12,7 +12,7 @@ from vastskyd.head.backup_runs import BackupRuns
 from vastskyd.head.service import DEAD_AFTER_S, HeadRole
 from vastskyd.head.standby_checks import StandbyChecks
 from vastskyd.manager.commands.join import Issuer
-from vastskyd.manager.member_monitor import MemberMonitor, check_member
+from vastskyd.manager.leadership.member_monitor import MemberMonitor, check_member
 from vastskyd.manager.state.context import Policy
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.histories import latest
@@ -57,7 +57,7 @@ from vastskyd.storage.wiper import WIPE_CHUNK_BYTES
 
 if TYPE_CHECKING:
     from vastskyd.manager.certificates import ClusterCa
-    from vastskyd.manager.supervisor import ManagerSupervisor
+    from vastskyd.manager.leadership.supervisor import ManagerSupervisor
 
 _Changed = Callable[[NodeId, bool], None]
 _Around = Callable[[Handler, _Changed], tuple[Handler, _Changed]]
@@ -314,11 +314,11 @@ class ClusterNode:
     def _make_manager(self, ports: Ports, policy: Policy) -> "ManagerSupervisor | None":
         if Role.MANAGER not in self.identity.roles:
             return None
-        from vastskyd.manager.supervisor import ManagerSupervisor  # noqa: PLC0415 - slow to load
+        from vastskyd.manager.leadership import supervisor  # noqa: PLC0415 - slow to load
 
         if ports.database is None or ports.issuer is None:
             raise TypeError("a manager needs a database and an issuer")
-        return ManagerSupervisor(
+        return supervisor.ManagerSupervisor(
             self.identity,
             ports.database,
             self._peers,
@@ -352,10 +352,10 @@ class ClusterNode:
             group.create_task(self._depart(), name="shutdown")
 
     async def _change_managers(self, members: ManagerMembers) -> None:
-        from vastskyd.manager.manager_changes import ManagerChanges  # noqa: PLC0415 - slow to load
+        from vastskyd.manager.leadership import manager_changes  # noqa: PLC0415 - slow to load
 
         if self.manager is not None:
-            await ManagerChanges(
+            await manager_changes.ManagerChanges(
                 self.identity.node, self.manager, members, self._peers, self._clock, self.progress
             ).run()
 

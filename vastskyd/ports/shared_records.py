@@ -7,7 +7,7 @@ import msgspec
 
 from vastskyd.model.cluster.records import Node
 from vastskyd.model.ids import NodeId
-from vastskyd.model.state.reported_state import MemberReport
+from vastskyd.model.state.member_report import MemberReport
 from vastskyd.ports.store import Store
 
 MEMBER_PORT = 8887

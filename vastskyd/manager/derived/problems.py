@@ -77,7 +77,8 @@ from vastskyd.model.cluster.maintenance import SHUTDOWN_S
 from vastskyd.model.cluster.records import FailureDomain, Node, Severity, Volume
 from vastskyd.model.protocol.levels import OLDEST_RELEASE
 from vastskyd.model.state.capabilities import ALIGNMENT_FAULT, ALIGNMENT_HINT, Capability
-from vastskyd.model.state.reported_state import MemberCondition, NodeReportedState
+from vastskyd.model.state.member_report import MemberCondition
+from vastskyd.model.state.reported_state import NodeReportedState
 from vastskyd.model.state.route_faults import RouteFault, Symptom
 from vastskyd.model.times import format_duration
 

@@ -7,7 +7,7 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.services import service_report, service_state
 from vastskyd.model.cluster.serving import ServiceState
 from vastskyd.model.metrics import SERIES_MAX, Family, Metric, Steps
-from vastskyd.model.state.reported_state import ServiceReport
+from vastskyd.model.state.service_report import ServiceReport
 
 _SERVICE: Final = ("volume", "volume_id", "kind")
 _VOLUMES_PER_STEP: Final = 1000

@@ -7,7 +7,7 @@ from vastskyd.manager.state.services import restart_log, service_report
 from vastskyd.model.api.problems import ProblemKind
 from vastskyd.model.api.views import Problem, SubjectType
 from vastskyd.model.cluster.records import Volume
-from vastskyd.model.state.reported_state import SLOW_START_S
+from vastskyd.model.state.service_report import SLOW_START_S
 from vastskyd.model.times import format_duration
 
 

@@ -55,12 +55,9 @@ from vastskyd.model.device_names import volume_device
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
 from vastskyd.model.segment_layout import leg_data_length
-from vastskyd.model.state.reported_state import (
-    LegCondition,
-    LegStatus,
-    ServiceReport,
-)
+from vastskyd.model.state.reported_state import LegCondition, LegStatus
 from vastskyd.model.state.restarts import RestartReport
+from vastskyd.model.state.service_report import ServiceReport
 
 
 def list_volumes(context: PlanningContext, request: ListVolumes) -> VolumeList:

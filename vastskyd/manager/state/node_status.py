@@ -27,21 +27,20 @@ from vastskyd.model.errors import UnreachableError, VastskyError, from_code
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.protocol.peer_requests import PatchReport
 from vastskyd.model.state.capabilities import UNREPORTED, Capability, missing_from
+from vastskyd.model.state.member_report import MemberCondition, MemberReport
 from vastskyd.model.state.reported_state import (
     DiskStatus,
     ExtentCondition,
     ExtentStatus,
     LegCondition,
-    MemberCondition,
-    MemberReport,
     NodeReportedState,
     ScrubStatus,
-    ServiceReport,
     StorageReportedState,
     VolumeCondition,
     VolumeStatus,
 )
 from vastskyd.model.state.route_faults import RouteFault
+from vastskyd.model.state.service_report import ServiceReport
 from vastskyd.model.state.use_state import UseStatus
 
 _SHARED_MAX = 100_000

@@ -6,8 +6,8 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import volume_status
 from vastskyd.model.cluster.records import Attachment, AttachmentState, Volume, VolumeState
 from vastskyd.model.cluster.serving import ServiceState
-from vastskyd.model.state.reported_state import ServiceReport
 from vastskyd.model.state.restarts import RestartReport
+from vastskyd.model.state.service_report import ServiceReport
 
 
 def service_report(context: PlanningContext, volume: Volume) -> ServiceReport | None:

@@ -22,16 +22,15 @@ from vastskyd.model.cluster.smart import SmartReading
 from vastskyd.model.ids import ClusterId, DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.record import Duration, PointInTime, SparseRecord
 from vastskyd.model.state.backup_state import BackupsReportedState
+from vastskyd.model.state.member_report import MemberReport
 from vastskyd.model.state.needs import ReadinessReport
 from vastskyd.model.state.reliance import Stage
-from vastskyd.model.state.restarts import RestartReport
 from vastskyd.model.state.route_faults import RouteFault
+from vastskyd.model.state.service_report import ServiceReport
 from vastskyd.model.state.use_state import UseStatus
 
 BAD_BLOCK_LOG = "bad-block-log"
 ALIGNMENT_CHECK = "alignment-check"
-# Twice the default timeout of systemd, so only a unit that may take longer is reported.
-SLOW_START_S = 180.0
 
 
 class DiskCondition(StrEnum):
@@ -346,75 +345,6 @@ class PoolReport(SparseRecord):
     """The used space that a thin volume itself does not map; 0 if unknown."""
 
 
-class ServiceReport(SparseRecord):
-    """The services of a served volume, as its head sees them."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "used_bytes": 3,
-        "free_bytes": 3,
-        "foreign": 4,
-        "old_acls": 6,
-        "starting": 7,
-        "failing_s": 7,
-        "idle": 7,
-        "restarts": 8,
-        "pending": 8,
-        "slow_start": 8,
-        "pending_stop": 8,
-        "address_warning": 8,
-    }
-
-    mounted: bool = False
-    ready: bool = False
-    """Whether all steps have started with `settings`."""
-    settings: str = ""
-    """The digest of the settings that the report refers to."""
-    withdrawn: bool = False
-    """The floating address is withdrawn, because writes wait for a quorum."""
-    clients: int = 0
-    problem: str = ""
-    foreign: str | None = None
-    """Why the volume is not its part of an object store, if so. None from 0.5.0."""
-    objects: str = ""
-    """The digest of the gateway's settings that the report refers to; empty without a gateway."""
-    configured: bool = False
-    """Whether the gateway has applied them. It stays `ready` while it does."""
-    lost_sets: tuple[int, ...] = ()
-    """The sets that an object store lacks, although its index lists files in them."""
-    lacks_space: bool = False
-    """Whether the gateway's volume is nearly full."""
-    undrained_bytes: int = 0
-    drained: bool = False
-    """As in GatewayReport, whose counters are not reported because they change all the time."""
-    drain_problem: str = ""
-    used_bytes: int = 0
-    free_bytes: int = 0
-    """As `space` in ServiceStatus."""
-    old_acls: bool = False
-    """As in ServiceStatus."""
-    starting: bool = False
-    """`ready` or `problem` is provisional, because a start has no confirmed result yet."""
-    failing_s: Duration | None = None
-    """Set if the last start has failed for a reason that another head may not have: for how long
-    the starts have failed, or 0 before the third."""
-    idle: bool = False
-    """Whether `problem` is that of `ServiceStatus.idle`, which does not affect moves."""
-    restarts: RestartReport | None = None
-    """None before 0.10.0."""
-    pending: str = ""
-    """The unit that a start or stop waits for, once that has taken several seconds."""
-    slow_start: bool = False
-    """Whether a start has lasted SLOW_START_S without a result."""
-    pending_stop: bool = False
-    """Whether `pending` is being stopped. A start can wait for that after a change of settings."""
-    address_warning: str = ""
-    """As in ServiceStatus."""
-
-    @property
-    def is_nearly_full(self) -> bool:
-        return self.used_bytes > 9 * self.free_bytes
-
-
 class VolumeStatus(SparseRecord):
     """A volume's devices on its head. Volumes without devices are not reported."""
 
@@ -513,30 +443,6 @@ class HeadReportedState(SparseRecord):
     withheld: tuple[WithheldWrites, ...] = ()
     allowed_mount_points: tuple[str, ...] = ()
     """The setting `serve.mount_points`."""
-
-
-class MemberCondition(StrEnum):
-    """The condition of a manager's etcd member, as observed by its host."""
-
-    WORKING = "working"  # it votes, and has the majority's latest commit
-    STARTING = "starting"  # it does not answer, but for no longer than a restart takes
-    FAILED = "failed"
-    DAMAGED = "damaged"  # its data is corrupt or missing, so it has to be rebuilt
-    JOINING = "joining"  # it is new, and does not vote yet
-
-
-class MemberReport(SparseRecord):
-    ADDED: ClassVar[Mapping[str, int]] = {"delay_s": 7}
-
-    condition: MemberCondition
-    message: str = ""
-    delay_s: Duration = 0.0
-    """The median duration of its recent answers, rounded down."""
-
-    @property
-    def has_failed(self) -> bool:
-        """Whether the member has been out of service for longer than a restart takes."""
-        return self.condition not in (MemberCondition.WORKING, MemberCondition.STARTING)
 
 
 class NodeReportedState(SparseRecord):

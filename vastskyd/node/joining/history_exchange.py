@@ -25,7 +25,7 @@ from vastskyd.ports.peers import Peers
 from vastskyd.ports.watchdog import Watchdog
 
 if TYPE_CHECKING:
-    from vastskyd.manager.supervisor import ManagerSupervisor
+    from vastskyd.manager.leadership.supervisor import ManagerSupervisor
 
 log = logging.getLogger(__name__)
 

@@ -11,7 +11,7 @@ import re
 from pathlib import Path
 from typing import Final
 
-from vastskyd.model.state.reported_state import MemberCondition, MemberReport
+from vastskyd.model.state.member_report import MemberCondition, MemberReport
 from vastskyd.model.units import GIB, MIB, format_size
 
 _DAMAGE: Final = re.compile(

@@ -25,7 +25,7 @@ from vastskyd.model.cluster.network import is_loopback
 from vastskyd.model.cluster.records import Node
 from vastskyd.model.errors import ConflictError, DeviceError, VastskyError
 from vastskyd.model.ids import NodeId
-from vastskyd.model.state.reported_state import MemberCondition, MemberReport
+from vastskyd.model.state.member_report import MemberCondition, MemberReport
 from vastskyd.ports.shared_records import MEMBER_PORT, SharedLimits
 from vastskyd.ports.transport import Runner
 from vastskyd.store.etcd.diagnosis import diagnose_log, has_data, lack_of_space

@@ -14,7 +14,8 @@ from vastskyd.manager.state.services import is_stopped, mount_problem, service_r
 from vastskyd.model.api.views import StoreState
 from vastskyd.model.cluster.records import Volume, VolumeState
 from vastskyd.model.cluster.serving import ServiceState
-from vastskyd.model.state.reported_state import LegCondition, ServiceReport, VolumeCondition
+from vastskyd.model.state.reported_state import LegCondition, VolumeCondition
+from vastskyd.model.state.service_report import ServiceReport
 
 
 def current_report(context: PlanningContext, volume: Volume) -> ServiceReport | None:

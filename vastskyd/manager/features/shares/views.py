@@ -14,7 +14,7 @@ from vastskyd.model.api.views import NfsAccess, ShareDomain, ShareList, ShareUse
 from vastskyd.model.cluster.records import Volume, VolumeState
 from vastskyd.model.cluster.serving import Domain, ServiceState
 from vastskyd.model.join_file import account_of
-from vastskyd.model.state.reported_state import ServiceReport
+from vastskyd.model.state.service_report import ServiceReport
 
 
 def list_shares(context: PlanningContext, request: ListShares) -> ShareList:

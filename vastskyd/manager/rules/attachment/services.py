@@ -8,8 +8,8 @@ from vastskyd.manager.state.services import restart_log, service_report, service
 from vastskyd.model.cluster.records import Severity, Volume
 from vastskyd.model.cluster.serving import Remount, ServiceState, Serving
 from vastskyd.model.mount_points import overlap
-from vastskyd.model.state.reported_state import ServiceReport
 from vastskyd.model.state.restarts import RESTART_WINDOW_S
+from vastskyd.model.state.service_report import ServiceReport
 from vastskyd.model.times import has_passed
 
 

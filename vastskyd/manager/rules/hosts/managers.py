@@ -17,7 +17,7 @@ from vastskyd.model.errors import (
     VastskyError,
 )
 from vastskyd.model.ids import NodeId
-from vastskyd.model.state.reported_state import MemberCondition
+from vastskyd.model.state.member_report import MemberCondition
 from vastskyd.model.times import has_passed
 
 AUTO_MANAGERS = 3
@@ -64,7 +64,7 @@ def with_enough_hosts(context: PlanningContext, hint: str) -> str:
 
 
 def start_change(context: PlanningContext, wanted: tuple[NodeId, ...], *leaving: NodeId) -> Job:
-    """Starts the change, which manager/manager_changes.py performs."""
+    """Starts the change, which manager/leadership/manager_changes.py performs."""
     cluster = context.records.the_cluster()
     abandoned = tuple(dict.fromkeys((*leaving, *cluster.abandoned_managers, *cluster.new_managers)))
     context.records.update(cluster, new_managers=wanted, abandoned_managers=abandoned)
@@ -77,7 +77,7 @@ def undo_change(context: PlanningContext, job: Job, error: VastskyError, *to: No
 
 
 def add_managers(context: PlanningContext) -> None:
-    """Starts a change, and reverts one that is stuck. manager/manager_retries.py repeats it."""
+    """Starts a change, and reverts one that is stuck. `ManagerRetries` repeats it."""
     cluster = next(iter(context.records.cluster.values()), None)
     if cluster is None or not cluster.auto_managers:
         return

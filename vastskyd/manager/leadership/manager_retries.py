@@ -4,8 +4,8 @@ twice, so checks that disturb nothing come first."""
 import asyncio
 import math
 
+from vastskyd.manager.leadership.supervisor import ManagerSupervisor
 from vastskyd.manager.rules.hosts.managers import retry_left_s
-from vastskyd.manager.supervisor import ManagerSupervisor
 from vastskyd.model.cluster.identity import ManagerHost
 from vastskyd.model.errors import UnreachableError, VastskyError
 from vastskyd.model.ids import NodeId

@@ -10,17 +10,17 @@ import contextlib
 import logging
 import math
 
-from vastskyd.manager.manager_retries import ManagerRetries
+from vastskyd.manager.leadership.manager_retries import ManagerRetries
+from vastskyd.manager.leadership.supervisor import ManagerSupervisor
 from vastskyd.manager.rules.hosts.managers import CANCEL_HINT
 from vastskyd.manager.state.cluster_state import ClusterState
-from vastskyd.manager.supervisor import ManagerSupervisor
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.records import Node
 from vastskyd.model.errors import NotLeadingError, UnreachableError, VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol.manager_requests import NoteManagers, NoteManagerStep
 from vastskyd.model.protocol.peer_requests import Ping, StartMember
-from vastskyd.model.state.reported_state import MemberCondition
+from vastskyd.model.state.member_report import MemberCondition
 from vastskyd.ports.host import Clock
 from vastskyd.ports.peers import Peers
 from vastskyd.ports.shared_records import MEMBER_PORT, ManagerMembers

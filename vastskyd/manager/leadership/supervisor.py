@@ -15,11 +15,11 @@ from vastskyd.manager.age_monitor import OutdatedError
 from vastskyd.manager.certificates import ClusterCa
 from vastskyd.manager.commands.join import Issuer
 from vastskyd.manager.founding import FoundingMode, are_founding_records
-from vastskyd.manager.lease import Lease
+from vastskyd.manager.leadership.lease import Lease
+from vastskyd.manager.leadership.rivals import Rivals
+from vastskyd.manager.leadership.standby import Standby
 from vastskyd.manager.recovery_mode import RecoveryMode
-from vastskyd.manager.rivals import Rivals
 from vastskyd.manager.service import Manager
-from vastskyd.manager.standby import Standby
 from vastskyd.manager.state.access import access_of, needs_trust
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction, salvage
 from vastskyd.manager.state.context import Policy

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from vastskyd.model.cluster.identity import ManagerHost
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol.peer_requests import CheckMember, MemberChecked
-from vastskyd.model.state.reported_state import MemberCondition, MemberReport
+from vastskyd.model.state.member_report import MemberCondition, MemberReport
 from vastskyd.model.state.route_faults import RouteFault, Symptom
 from vastskyd.ports.host import Clock
 from vastskyd.ports.peers import Peers
