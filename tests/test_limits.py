@@ -24,6 +24,7 @@ from vastskyd.manager.restart_monitor import RESTART_S
 from vastskyd.manager.rules.legs import balance
 from vastskyd.manager.state.cluster_state import EVENTS_MAX, JOBS_MAX
 from vastskyd.manager.state.first_reports import FIRST_CONTACT_S
+from vastskyd.manager.state.groups.combinations import FOLLOWERS_MAX
 from vastskyd.manager.state.space import new_segments
 from vastskyd.manager.state.space.capacity import GUEST_DISK_MIN_BYTES, VOLUME_MIN_BYTES
 from vastskyd.manager.state.space.placement import POOL_SEGMENTS_MAX, SEGMENTS_MAX
@@ -77,6 +78,7 @@ EXPECTED = {
     "minimum volume size": format_size(VOLUME_MIN_BYTES),
     "minimum guest disk size": format_size(GUEST_DISK_MIN_BYTES),
     "volumes with snapshots at one instant": str(GROUP_MAX),
+    "followers per main volume": str(FOLLOWERS_MAX),
     "labels per volume": str(LABELS_MAX),
     "maximum volume size": format_size(SEGMENTS_MAX * SEGMENT_MAX_BYTES),
     "replicas per volume": str(COPIES_MAX),

@@ -85,7 +85,7 @@ async def test_introspection_lists_properties_and_methods(
         ".Promote",
         ".RemoveShareUser", ".Rename", ".Replace", ".Rollback", ".Salvage",
         ".Scrub", ".Serve", ".ServeMount", ".SetBackupSchedule", ".SetCache", ".SetClass",
-        ".SetCopies", ".SetForGuest", ".SetLabels",
+        ".SetCopies", ".SetFollow", ".SetForGuest", ".SetLabels",
         ".SetLayout", ".SetLocalCopy", ".SetProtected", ".SetShare", ".SetSharePassword",
         ".SetShared", ".SetSnapshotSchedule", ".SetStandby",
         ".SetTransport", ".Share", ".Snapshot", ".StopServing", ".Unshare", ".UpdateStandby",

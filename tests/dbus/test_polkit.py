@@ -153,6 +153,7 @@ ASKED: list[tuple[str, str, str, list[Any], str, dict[str, str]]] = [
     (VOLUME, "Failover", "a{sv}", [{}], "failover-volume", DATA),
     (VOLUME, "Move", "sa{sv}", ["m1", {}], "attach-volume", DATA),
     (VOLUME, "SetProtected", "ba{sv}", [False, {}], "change-volume", DATA),
+    (VOLUME, "SetFollow", "sa{sv}", ["", {}], "change-volume", DATA),
     (VOLUME, "SetShared", "ba{sv}", [True, {}], "change-volume", DATA),
     (VOLUME, "SetStandby", "asa{sv}", [["m1"], {}], "change-volume", DATA),
     (VOLUME, "Replace", "sa{sv}", ["empty", {}], "change-volume", DATA),
@@ -253,6 +254,9 @@ NAMED: list[tuple[Record, str]] = [
     (requests.ReplaceVolume(volume="data", replacement="hr"), "data hr"),
     (requests.ReplaceVolume(volume="data", replacement=ID), "data hr"),
     (requests.CreateSnapshotGroup(volumes=("data", ID, "empty")), "data hr empty"),
+    (requests.SetFollow(volume="data", main=ID), "data hr"),
+    (requests.SetVolume(volume="data", follow="hr", protected=True), "data hr"),
+    (requests.CreateVolume(name="new", size_bytes=1 << 30, follow="hr"), "new hr"),
     (requests.RenameVolume(volume="data", name="new"), "data new"),
     (requests.CloneVolume(volume="data", name="new"), "data new"),
     (requests.RestoreBackup(backup="gone", name="new"), "new gone"),
@@ -285,7 +289,18 @@ async def test_each_named_object_needs_the_permission(
             assert names == polkit.denied_name or f"{polkit.denied_name}: " in reply.body[0]
         polkit.denied_name, polkit.asked = None, []
         assert (await send(bus, request)).error_name is None
-        assert [details["name"] for _, _, details, _ in polkit.asked] == names.split()
+        actions = method_for(type(request))[1].actions_for(request)
+        asked = [details["name"] for _, _, details, _ in polkit.asked]
+        assert asked == names.split() * len(actions)
+
+
+async def test_creating_a_follower_changes_its_main_volume(
+    bus: MessageBus, polkit: FakePolkit
+) -> None:
+    polkit.answer = (True, False)
+    await send(bus, requests.CreateVolume(name="new", size_bytes=1 << 30, follow="data"))
+    asked = [(action, details["name"]) for _, action, details, _ in polkit.asked]
+    assert (f"{ACTION}change-volume", "data") in asked
 
 
 async def test_volumes_in_arguments_are_replaced_by_their_ids(

@@ -175,6 +175,9 @@ class Method:
             return self.destroying_actions
         if isinstance(request, requests.SetCluster) and request.trusted is not None:
             return Action.MANAGE_CLUSTER, Action.CHANGE_CLUSTER
+        if isinstance(request, requests.CreateVolume) and request.follow:
+            # A follower can keep its main volume from starting, moving and being deleted.
+            return Action.CREATE_VOLUME, Action.CHANGE_VOLUME
         return () if self.action is None else (self.action,)
 
     def answer_body(self, answer: Record) -> list[Any]:

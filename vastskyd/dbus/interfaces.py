@@ -423,6 +423,12 @@ VOLUME = Interface(
             Action.CHANGE_VOLUME, raises=(ConflictError, NotFoundError),
         ),
         Method(
+            "SetFollow", requests.SetFollow,
+            "Makes the volume follow a main volume, or independent again. The caller needs the"
+            " permission for both volumes.",
+            Action.CHANGE_VOLUME, raises=(ConflictError, NotFoundError),
+        ),
+        Method(
             "SetStandby", requests.SetStandby,
             "Sets the volume's standby heads. An empty list disables failover.",
             Action.CHANGE_VOLUME, raises=(ConflictError, NotFoundError),
@@ -629,6 +635,8 @@ VOLUME = Interface(
         Property("Deleting", "deleting"),
         Property("Identity", "identity"),
         Property("Protected", "protected"),
+        Property("Follows", "follows"),
+        Property("Followers", "followers"),
     ),
 )  # fmt: skip
 

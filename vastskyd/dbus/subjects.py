@@ -29,7 +29,8 @@ async def resolve_arguments(
     found: list[Details] = []
     for member, subject in class_of(request).subjects.items():
         value = attrgetter(member)(request)
-        if member in method.target or (member in method.option_names and not value):
+        may_be_empty = member in method.option_names or isinstance(request, requests.SetFollow)
+        if member in method.target or (may_be_empty and not value):
             continue
         texts = (value,) if isinstance(value, str) else value
         if not 1 <= len(texts) <= NAMES_MAX:

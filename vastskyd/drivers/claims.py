@@ -84,6 +84,18 @@ async def claim(
     await _retry(attempt, _deadline(CLAIM_TIMEOUT_S), f"volume {volume} was not attached")
 
 
+async def main_volumes_first(host: Host, volumes: Iterable[str]) -> list[str]:
+    """Returns the volumes in the order for `claim`: a follower cannot leave its main volume."""
+    names, followers = list(volumes), set[str]()
+
+    async def attempt(_deadline_s: float) -> None:
+        followers.update([each for each in names if (await _view(host, each)).follows])
+
+    if len(names) > 1:
+        await _retry(attempt, _deadline(CLAIM_TIMEOUT_S), f"volume {names[0]} was not attached")
+    return sorted(names, key=followers.__contains__)
+
+
 async def release(host: Host, volumes: Iterable[str], *, wait: bool) -> None:
     """Detaches the volumes from this host, except those that are still in use. Tries all of them
     before it raises the first error."""
@@ -215,6 +227,8 @@ async def _take_from(
 
 async def _release(host: Host, volume: str, deadline_s: float, *, wait: bool) -> None:
     me, view = await _name(host), await _view(host, volume)
+    if view.follows and not view.shared and holders_of(await _view(host, view.follows)):
+        return  # it is detached with its main volume
     if view.service is None and me in holders_of(view):
         job = await _start(host, requests.DetachVolume(volume=view.id, head=me))
         if wait:

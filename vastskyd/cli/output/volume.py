@@ -1,13 +1,14 @@
 """Prints the details of a volume or snapshot, and the placement of a planned volume."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from vastskyd.cli.output.backup import backup_properties
-from vastskyd.cli.output.table import Column, print_table
+from vastskyd.cli.output.table import Column, Row, print_table
 from vastskyd.cli.output.text import (
     columns,
     format_share,
     format_time,
+    has_screen,
     heading,
     paint,
     print_properties,
@@ -104,6 +105,8 @@ def show_volume(view: views.VolumeView) -> None:
         ("Head", f"{view.head} ({state_cell(view)})" if view.attachment else view.head),
         ("Used on", _users(view)),
         ("Standby", ", ".join(view.standby)),
+        ("Follows", view.follows),
+        ("Followers", ", ".join(view.followers)),
         ("Device", view.device),
         ("Class", view.disk_class + " (some legs are in another class)" * view.outside_class),
         ("Local copy", _local_copy(view)),
@@ -180,9 +183,21 @@ def _restarts(service: views.ServiceView | None) -> str:
     return f"{service.restarts} in the last hour; most recently {last}"
 
 
+def print_volumes(
+    table: Sequence[Column], rows: Sequence[Row], volumes: Sequence[views.VolumeView]
+) -> None:
+    """Prints a row for each volume. A terminal also shows their groups; scripts count columns."""
+    groups = [each.name if each.followers else each.follows for each in volumes]
+    if any(groups) and has_screen():
+        table = (table[0], Column("GROUP", spare=1), *table[1:])
+        rows = [(row[0], group, *row[1:]) for row, group in zip(rows, groups, strict=True)]
+    print_table(table, rows)
+
+
 def print_services(found: views.VolumeList) -> None:
-    rows = [_service_row(each, each.service) for each in found.volumes if each.service]
-    print_table(_SERVICE_COLUMNS, rows)
+    served = [(each, each.service) for each in found.volumes if each.service]
+    rows = [_service_row(*each) for each in served]
+    print_volumes(_SERVICE_COLUMNS, rows, [view for view, _ in served])
 
 
 def _service_row(view: views.VolumeView, service: views.ServiceView) -> tuple[str, ...]:

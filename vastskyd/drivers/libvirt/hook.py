@@ -36,7 +36,8 @@ async def handle(
             migrations.forget(domain.name)
         case "prepare":
             migrating = migrations.take(domain.name)
-            for volume, beside in domain.volumes.items():
+            for volume in await claims.main_volumes_first(host, domain.volumes):
+                beside = domain.volumes[volume]
                 await claims.claim(host, volume, migrating=migrating, beside=beside)
         case "started":
             migrations.confirm(domain.name)

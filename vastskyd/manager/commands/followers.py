@@ -1,24 +1,57 @@
-"""Makes a volume follow a main volume."""
+"""Makes a volume follow a main volume, or independent again."""
 
-from vastskyd.manager.commands.settings import change_volume
+from msgspec.structs import replace
+
+from vastskyd.manager.commands.settings import check_on_heads, check_volume
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.groups.members import followers_of
-from vastskyd.manager.state.support import all_managers, check_cluster
+from vastskyd.manager.state.groups.combinations import group_error, main_name
+from vastskyd.manager.state.groups.members import destination_of
+from vastskyd.manager.state.support import check_cluster
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.records import Severity
+from vastskyd.model.cluster.records import Severity, Volume
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.state.capabilities import Capability
 
 
 def set_follow(context: PlanningContext, request: requests.SetFollow) -> None:
+    """A volume that leaves its group keeps its head and its standby heads."""
     volume = context.records.volume(request.volume)
-    if not request.main:
-        context.records.update(volume, follows="")
+    main = context.records.volume(request.main) if request.main else None
+    if volume.follows == (main.repository if main else ""):
         return
-    main = context.records.volume(request.main)
-    check_cluster(context, Capability.FOLLOWERS, also=all_managers(context))
-    if main.follows or main.id == volume.id or followers_of(context.records, volume):
-        raise ConflictError("a volume cannot both follow another and have followers")
-    change_volume(context, volume, follows=main.repository, standby=main.standby)
-    message = f"volume {volume.name} follows {main.name}"
-    context.event(Severity.INFO, "standby-set", volume.id, message)
+    if main is None:
+        message = f"volume {volume.name} no longer follows {main_name(context.records, volume)}"
+        context.records.update(volume, follows="")
+    else:
+        message = f"volume {volume.name} follows {main.name}"
+        context.records.put(as_follower(context, volume, main))
+        _warn_of_lost_failover(context, volume, main)
+    context.event(Severity.INFO, "follow-set", volume.id, message)
+
+
+def as_follower(context: PlanningContext, volume: Volume, main: Volume) -> Volume:
+    """Returns the checked record of a volume that joins the group, without storing it."""
+    if error := group_error(context.records, volume, main):
+        raise error
+    check_cluster(context, Capability.FOLLOWERS)
+    own, wanted = destination_of(volume), destination_of(main)
+    if own and wanted and own != wanted:
+        raise ConflictError(
+            f"volume {volume.name} is attached on {own}, but {main.name} on {wanted}",
+            hint=f"run `vastskyctl volume move {volume.name} {wanted}` first, or detach one",
+        )
+    follower = replace(
+        volume, follows=main.repository, standby=main.standby, lost_standby=main.lost_standby
+    )
+    check_volume(context, follower, ["standby"])
+    if wanted and not own:
+        check_on_heads(context, follower, (wanted,))
+    return follower
+
+
+def _warn_of_lost_failover(context: PlanningContext, volume: Volume, main: Volume) -> None:
+    if volume.standby and not main.standby:
+        context.warn_always(
+            f"volume {volume.name} no longer fails over, because {main.name} has no standby heads;"
+            f" to set them: `vastskyctl volume set {main.name} --standby HEAD`"
+        )

@@ -15,6 +15,7 @@ from vastskyd.manager.rules.hosts.managers import able_candidates, candidates, m
 from vastskyd.manager.rules.hosts.nodes import fence_head
 from vastskyd.manager.rules.hosts.switch_off import attached_to, obstacles, stuck_data, used_on
 from vastskyd.manager.state.context import DEAD_S, PlanningContext
+from vastskyd.manager.state.groups.members import main_of
 from vastskyd.manager.state.space.racks import spread
 from vastskyd.manager.state.space.shortage import list_names
 from vastskyd.manager.state.uses import staying_users
@@ -42,8 +43,9 @@ def replace_node(context: PlanningContext, request: requests.ReplaceNode) -> Job
             check_sole_data(context, disk)
         fail_node(context, requests.FailNode(node=node.id))
     _check_movable(context, node)
-    for volume in sorted(context.records.indexes.standby_for.get(node.id, ())):
-        _replace_standby(context, context.records.volumes[volume], node.id, successor)
+    for each in sorted(context.records.indexes.standby_for.get(node.id, ())):
+        if not main_of(context.records, volume := context.records.volumes[each]):
+            _replace_standby(context, volume, node.id, successor)
     warn_of_tokens(context, node)
     return context.ensure_job(JobKind.MAINTAIN, node.id, node.id, bytes_on(context, node))
 

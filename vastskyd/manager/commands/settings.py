@@ -138,8 +138,10 @@ def set_volume(
         raise InvalidError("legs and auto_legs require layout")
     if request.snapshot_keep and request.snapshot_every_s is None:
         raise InvalidError("snapshot_keep requires snapshot_every_s")
+    check_no_standby(request)
     if request.standby not in (None, before.standby):  # the former heads must not limit the others
-        context.records.update(before, standby=())
+        for each in (before, *followers_of(context.records, before)):
+            context.records.update(each, standby=())
     answers = [run(msgspec.structs.replace(p, dry_run=request.dry_run)) for p in parts.values()]
     after = context.records.volumes[before.id]
     if any(getattr(after, n) != getattr(before, n) for n in ("layout", "copies", "transport")):
@@ -147,6 +149,14 @@ def set_volume(
         check_volume(context, after, [n for n in ("cache", "local_copy") if getattr(request, n)])
     job = next((each.job for each in answers if isinstance(each, requests.JobStarted)), None)
     return job or context.instant_job(JobKind.CHANGE, after.id, after.name, "settings stored")
+
+
+def check_no_standby(request: requests.CreateVolume | requests.SetVolume) -> None:
+    if request.follow and request.standby:
+        raise InvalidError(
+            "a follower has the standby heads of its main volume",
+            hint="omit --standby, and set them for the main volume instead",
+        )
 
 
 def standby_heads(context: PlanningContext, heads: tuple[NodeId, ...]) -> tuple[NodeId, ...]:
@@ -163,7 +173,11 @@ def standby_heads(context: PlanningContext, heads: tuple[NodeId, ...]) -> tuple[
 
 
 def _check_standby(context: PlanningContext, volume: Volume) -> None:
-    heads = standby_heads(context, volume.standby)
+    check_on_heads(context, volume, standby_heads(context, volume.standby))
+
+
+def check_on_heads(context: PlanningContext, volume: Volume, heads: tuple[NodeId, ...]) -> None:
+    """Raises ConflictError if one of the heads is known to be unable to take the volume."""
     check_heads(context, volume, heads)
     check_key(context, volume, *heads)
     check_initiators(context, volume, *heads)

@@ -5,10 +5,11 @@ Each function validates the request and changes the records. The rules and the n
 
 import msgspec
 
+from vastskyd.manager.commands.followers import as_follower
 from vastskyd.manager.commands.keys import check_key, key_for_new_volume
 from vastskyd.manager.commands.nodes import HEAD_ROLE_HINT
 from vastskyd.manager.commands.service_checks import check_service_head
-from vastskyd.manager.commands.settings import check_volume
+from vastskyd.manager.commands.settings import check_no_standby, check_volume
 from vastskyd.manager.commands.transports import check_initiators
 from vastskyd.manager.commands.uses import (
     add_user,
@@ -31,6 +32,7 @@ from vastskyd.manager.rules.legs.scrub import begin_scrub
 from vastskyd.manager.rules.pools.thin_pools import new_pool
 from vastskyd.manager.rules.readiness import withheld_hint
 from vastskyd.manager.state.context import NotYetError, PlanningContext, placement_policy
+from vastskyd.manager.state.groups.members import followers_of
 from vastskyd.manager.state.leg_status import lacks_legs
 from vastskyd.manager.state.lost_legs import lacks_data, last_resort_legs, waiting_advice
 from vastskyd.manager.state.new_ids import new_volume_id
@@ -70,7 +72,10 @@ from vastskyd.model.volume_fields import VOLUME_FIELDS
 
 def create_volume(context: PlanningContext, request: CreateVolume) -> Job:
     """Places the new volume and returns the job that ends when its extents are prepared."""
+    check_no_standby(request)
     volume = _requested_volume(context, request)
+    if request.follow:
+        volume = as_follower(context, volume, context.records.volume(request.follow))
     near = context.records.node(request.near).id if request.near else None
     policy = placement_policy(
         context, volume.copies, volume.layout, volume.disk_class, near, volume.key_id
@@ -250,6 +255,8 @@ def check_attachable(context: PlanningContext, head: Node, volume: Volume) -> No
     check_key(context, volume, head.id)
     check_initiators(context, volume, head.id)
     check_service_head(context, head.id, volume)
+    for each in () if volume.shared else followers_of(context.records, volume):
+        check_attachable(context, head, each)
 
 
 def _report_forced(context: PlanningContext, volume: Volume, head: NodeId) -> None:

@@ -126,6 +126,8 @@ def _is_given(request: r.ChangeRequest | None, volume: Volume, setting: str) -> 
     """Returns whether the request decides the setting. A set is backed up like its index."""
     if setting == "backups":
         return bool(volume.serving and volume.serving.store and not volume.store)
+    if setting == "standby" and volume.follows:
+        return True
     value = getattr(request, setting, None)
     return value is not None and not (value == () and isinstance(request, r.CreateVolume))
 

@@ -13,6 +13,7 @@ from vastskyd.manager.features.policies import loses_own_settings
 from vastskyd.manager.features.reclaim import compaction
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.extension import Extension
+from vastskyd.manager.state.groups.members import followers_of
 from vastskyd.manager.state.lost_legs import waiting_error
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.model.api import requests as r
@@ -173,11 +174,18 @@ RESTRICTIONS: Final = (
 """The first row that refuses a request determines the error."""
 
 
+def _used_volumes(context: PlanningContext, request: r.ChangeRequest) -> Iterator[Volume]:
+    for volume in filter(None, map(context.records.find_volume, request.named_volumes())):
+        yield volume
+        if isinstance(request, r.AttachVolume) and not volume.shared:
+            yield from followers_of(context.records, volume)
+
+
 def _check_request(context: PlanningContext, request: r.ChangeRequest) -> None:
     if isinstance(request, INTERNAL):
         return
     _check_protection(context, request)
-    for volume in filter(None, map(context.records.find_volume, request.named_volumes())):
+    for volume in _used_volumes(context, request):
         for row in RESTRICTIONS:
             if not row.allows(request) and (error := row.error(context, volume)):
                 is_busy = isinstance(request, row.busy_for)

@@ -6,6 +6,7 @@ from typing import Any, Final
 from vastskyd.manager import job_table
 from vastskyd.manager.features.backups.extension import BACKUPS
 from vastskyd.manager.features.backups.listing import list_backups
+from vastskyd.manager.features.groups.extension import GROUPS
 from vastskyd.manager.features.objects.extension import OBJECTS
 from vastskyd.manager.features.objects.queries import query_store
 from vastskyd.manager.features.policies import POLICIES
@@ -19,7 +20,7 @@ from vastskyd.model.api import requests
 from vastskyd.model.record import Record
 from vastskyd.ports.peers import Peers
 
-EXTENSIONS: Final = (SHARES, OBJECTS, BACKUPS, RECLAIM, SALVAGE, POLICIES, RESTRICTED)
+EXTENSIONS: Final = (SHARES, OBJECTS, BACKUPS, RECLAIM, SALVAGE, POLICIES, RESTRICTED, GROUPS)
 
 JOB_TYPES: Final = dict(job_table.JOB_TYPES) | {
     kind: row for each in EXTENSIONS for kind, row in each.jobs.items()

@@ -13,6 +13,7 @@ from msgspec.structs import asdict, replace
 from vastskyd.manager.derived.desired_state import extent_spec
 from vastskyd.manager.rebuild.ages import is_copy_on
 from vastskyd.manager.rebuild.attached_segments import CURRENT, is_wiping
+from vastskyd.manager.rebuild.groups import settle_groups
 from vastskyd.manager.rebuild.histories import vacancy
 from vastskyd.manager.rebuild.hosts import RebuildInput
 from vastskyd.manager.rebuild.inventory_index import InventoryIndex
@@ -165,7 +166,7 @@ class _Readmission:
             for segment in records.volumes[each].active_segments():
                 self._check_legs(records.volumes[each], segment)
         self._release_unused()
-        for note in settle_services(records, taken):
+        for note in (*settle_services(records, taken), *settle_groups(records, taken)):
             self._context.event(Severity.WARNING, "volume-recovered", "", note)
 
     def _resumes(self, volume: VolumeId) -> bool:

@@ -34,6 +34,7 @@ from vastskyd.manager.rebuild.attached_segments import (
     newest_record,
     reported_segment,
 )
+from vastskyd.manager.rebuild.groups import settle_groups
 from vastskyd.manager.rebuild.growth import without_unfinished_growth
 from vastskyd.manager.rebuild.histories import fork_of, separate_histories
 from vastskyd.manager.rebuild.hosts import HostRecords, RebuildInput
@@ -63,6 +64,7 @@ from vastskyd.manager.rebuild.split_clones import move_clones
 from vastskyd.manager.rebuild.unfinished import completed, was_never_assembled
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import segment_name
+from vastskyd.manager.state.groups.combinations import missing_main_volumes
 from vastskyd.manager.state.kept_legs import recovered_kept_at
 from vastskyd.manager.state.space.geometry import with_own_layout
 from vastskyd.manager.state.split_brains import split_brain
@@ -150,6 +152,8 @@ class _Rebuilding:
         for extension in self._source.extensions:
             self._notes += extension.finish_recovery(self._transaction)
         self._notes += settle_identities(self._transaction)
+        self._notes += settle_groups(self._transaction)
+        self._notes += missing_main_volumes(self._transaction)
         self._notes += keep_unproven(self._transaction, self._inventories)
         self._notes += access.restore_key(self._source, self._transaction)
         self._release_unused()

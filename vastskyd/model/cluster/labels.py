@@ -11,6 +11,8 @@ LABELS_LENGTH_MAX: Final = 512
 """The length of all labels of a volume. They share a disk's metadata slot with 800 extents."""
 INCOMPLETE_IMPORT: Final = "vastsky/incomplete-import"
 """A volume has this label from the start of an import until its end."""
+DRIVER_LABELS: Final = {"csi": "Kubernetes", "proxmox": "Proxmox VE"}
+"""The keys that mark the volumes of drivers, each with the program that attaches them."""
 
 _LABEL = re.compile(r"[A-Za-z0-9][A-Za-z0-9._/-]{0,62}(=[!-~]{1,255})?")
 _SHOWN_MAX = 40

@@ -52,6 +52,7 @@ class VolumeSettings(_StoredFields):  # type: ignore[misc]
 # The administrator's choices, which do not depend on the volume's data.
 _AMENDABLE: Final = (
     "name", "serving", "protected", "standby", "schedule", "labels", "disk_class", "local_copy",
+    "follows",
 )  # fmt: skip
 _stored_values: Final = attrgetter(*STORED)
 _DEFAULTS: Final = VolumeSettings()

@@ -1,7 +1,7 @@
 """Defines and looks up the arguments that name volumes, snapshots (VOLUME@SNAPSHOT) and heads."""
 
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import TypeVar
 
 import click
@@ -102,6 +102,19 @@ def ask_volume(client: Client, name: str) -> views.VolumeView:
     return found[0]
 
 
+def followers_among(client: Client, names: tuple[str, ...]) -> dict[str, views.VolumeView]:
+    """Returns the named volumes whose main volume is named too. The command reports failures."""
+    volumes = [name for name in names if "@" not in name]
+    found: dict[str, views.VolumeView] = {}
+    for name in volumes if len(volumes) > 1 else ():
+        with suppress(NotFoundError, UnreachableError):
+            request = requests.ListVolumes(volume=name, brief=True)
+            for each in client.ask(request, views.VolumeList).volumes:
+                found[name] = each
+    named = {each.name for each in found.values()}
+    return {name: each for name, each in found.items() if each.follows in named}
+
+
 def ask_snapshot(client: Client, name: str) -> views.SnapshotView:
     volume, snapshot = split_name(name)
     view = ask_volume(client, volume)
@@ -173,6 +186,8 @@ def create_and_attach(
         check_head(client, head, status.key_id)
     elif head:
         check_head(client, head, "")
+    if head and isinstance(request, requests.CreateVolume) and request.follow:
+        _check_head_of_group(ask_volume(client, request.follow), head)
     then = options.apply(requests.AttachVolume(volume=request.name, head=head), "attach")
     with or_attach(client, request.name, head, dry_run=options.dry_run):
         check_reachable(client, head, options.apply(request))
@@ -180,6 +195,14 @@ def create_and_attach(
             start_job(client, request, options)
         else:
             run_in_sequence(client, (options.apply(request), then), attach_advice(then))
+
+
+def _check_head_of_group(main: views.VolumeView, head: NodeId) -> None:
+    if not main.shared and main.head not in ("", head):
+        raise ConflictError(
+            f"volume {main.name} is attached on {main.head}, so a follower cannot be on {head}",
+            hint=f"omit --attach: the new volume is attached on {main.head} automatically",
+        )
 
 
 def this_head(client: Client) -> NodeId:

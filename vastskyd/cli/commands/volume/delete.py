@@ -9,6 +9,7 @@ from vastskyd.cli.commands.volume.arguments import (
     any_names_argument,
     ask_snapshot,
     ask_volume,
+    followers_among,
     split_name,
 )
 from vastskyd.cli.connect import Client, connect
@@ -28,7 +29,8 @@ from vastskyd.model.api import requests
 def delete(names: tuple[str, ...], options: RequestOptions, when_unused: bool, yes: bool) -> None:
     """Delete volumes, including their data and snapshots.
 
-    The volumes must be detached. NAME@SNAPSHOT deletes only that snapshot.
+    The volumes must be detached. NAME@SNAPSHOT deletes only that snapshot. A main volume is deleted
+    only together with all its followers, or after them.
 
     \b
     Examples:
@@ -51,8 +53,11 @@ def delete_all(
     batch = Batch(tuple(changes))
     with connect() as client:
         validate_names(client, changes)
+        followers = followers_among(client, names)
+        changes = {name: changes[name] for name in (*followers, *changes)}
         if not confirmed:
-            found = batch.each(changes, lambda name: _describe(client, name, changes[name]))
+            gone = {each.name for each in followers.values()}
+            found = batch.each(changes, lambda name: _describe(client, name, changes[name], gone))
             _confirm(found)
             changes = {name: changes[name] for name in found}
         if not options.dry_run:
@@ -81,14 +86,16 @@ def _delete_snapshots(client: Client, changes: Changes, batch: Batch) -> Changes
     return {name: each for name, each in changes.items() if name not in snapshots}
 
 
-def _describe(client: Client, name: str, request: requests.ChangeRequest) -> str:
-    """Validates the request, and returns a description of its target for the prompt."""
+def _describe(client: Client, name: str, request: requests.ChangeRequest, gone: set[str]) -> str:
+    """Validates the request, and returns a description of its target for the prompt. The followers
+    in `gone` are deleted before it."""
     if "@" in name:
         ask_snapshot(client, name)
         check_request(client, request)
         return name
     view = ask_volume(client, name)
-    check_request(client, request)
+    if not (view.followers and gone.issuperset(view.followers)):
+        check_request(client, request)
     parts = [f"its {view.service.kind} service"] if view.service else []
     if (count := len(view.snapshots)) and not getattr(request, "when_unused", False):
         parts.append(f"{count} snapshot{'s' * (count > 1)}")

@@ -6,6 +6,7 @@ from typing import Any
 import click
 
 from vastskyd.cli.aliases import group
+from vastskyd.cli.batch import Batch
 from vastskyd.cli.commands.volume.arguments import (
     HERE,
     any_name_argument,
@@ -14,13 +15,20 @@ from vastskyd.cli.commands.volume.arguments import (
     ask_volume,
     attach_option,
     create_and_attach,
+    followers_among,
     name_argument,
     names_argument,
     split_name,
     this_head,
 )
 from vastskyd.cli.commands.volume.layout_options import Shape, layout_options
-from vastskyd.cli.completion import class_names, head_names, node_names, standby_names
+from vastskyd.cli.completion import (
+    class_names,
+    head_names,
+    main_volume_names,
+    node_names,
+    standby_names,
+)
 from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import check_request, start_job, start_jobs
 from vastskyd.cli.lazy_commands import LazyCommands
@@ -36,7 +44,7 @@ from vastskyd.cli.options import (
 )
 from vastskyd.cli.outcome import excused, wants_json
 from vastskyd.cli.output.load import Loads, ask_load, load_columns
-from vastskyd.cli.output.table import Column, print_table
+from vastskyd.cli.output.table import Column
 from vastskyd.cli.output.text import confirm, format_time, has_screen
 from vastskyd.cli.output.volume import (
     copies_cell,
@@ -44,6 +52,7 @@ from vastskyd.cli.output.volume import (
     layout_cell,
     may_fail_cell,
     print_services,
+    print_volumes,
     raw_cell,
     show_placement,
     show_snapshot,
@@ -51,6 +60,7 @@ from vastskyd.cli.output.volume import (
     state_cell,
 )
 from vastskyd.cli.output.watch import print_answer, print_query, watch_options
+from vastskyd.cli.validation import validate_names
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.records import CacheMode, Transport
 from vastskyd.model.errors import ConflictError
@@ -134,7 +144,8 @@ def list_(load: bool, sort: requests.LoadOrder | None, watch: bool, **filters: A
     A layout with parity is shown with its data and parity legs, as in `raid5(3+1)`. RAW is the
     space on the disks. MAY FAIL is how many more storage hosts may fail without loss of data.
     USED and LAST BACKUP appear on a terminal, or with the load. A volume that is not thin uses its
-    whole size. `?` means unknown.
+    whole size. `?` means unknown. If there are followers, a terminal also shows GROUP, the name of
+    the main volume.
 
     With --served, the columns describe the services, unless the load is requested. RESTARTS counts
     those of the last hour on the present head, by systemd or by the head.
@@ -160,7 +171,7 @@ def _show_list(found: views.VolumeList) -> None:
     loads = Loads(found.load.volumes) if isinstance(found, views.VolumesWithLoad) else None
     more = (*_USAGE_COLUMNS, *load_columns()) if loads else _USAGE_COLUMNS * has_screen()
     rows = [_row(each, loads, len(more)) for each in found.volumes]
-    print_table((*_COLUMNS, *more, Column("MESSAGE", least=24)), rows)
+    print_volumes((*_COLUMNS, *more, Column("MESSAGE", least=24)), rows, found.volumes)
 
 
 def _row(view: views.VolumeView, loads: Loads | None, further: int) -> tuple[str, ...]:
@@ -227,6 +238,8 @@ class WithSize(click.Command):
 @layout_options
 @option("--standby", field=requests.CreateVolume.standby, multiple=True, metavar="HEAD",
         shell_complete=standby_names)  # fmt: skip
+@option("--follow", field=requests.CreateVolume.follow, metavar="VOLUME", callback=not_empty,
+        shell_complete=main_volume_names)  # fmt: skip
 @option("--transport", field=requests.CreateVolume.transport, type=Choice(Transport),
         default_text="the cluster's")  # fmt: skip
 @option("--cache", field=requests.CreateVolume.cache, type=Choice(CacheMode),
@@ -258,6 +271,7 @@ def create(
       vastskyctl volume create vm17 40G --class ssd --near head1 --local-copy
       vastskyctl volume create archive 3T --layout raid5 --legs 4
       vastskyctl volume create mail 50G --standby head1 --standby head2
+      vastskyctl volume create wal 20G --follow db
       vastskyctl volume create scratch 1T --thin
       vastskyctl volume create vm17 40G --for-guest --label owner=web
       vastskyctl volume create payroll 20G --encrypt
@@ -275,6 +289,7 @@ def create(
     """
     if attach and options.no_wait:
         raise click.UsageError("--attach cannot be combined with --no-wait")
+    members["follow"] = members["follow"] or ""
     request = requests.CreateVolume(name=name, size_bytes=size, **members, **shape)
     with connect() as client:
         create_and_attach(client, request, attach, options)
@@ -450,7 +465,8 @@ def detach(names: tuple[str, ...], head: str | None, options: RequestOptions) ->
     """Detach volumes or snapshots.
 
     A device that is mounted or otherwise in use is refused. For a share, or a volume that is served
-    with --mount, the head first stops the services, even if they have clients.
+    with --mount, the head first stops the services, even if they have clients. Followers are
+    detached with their main volume, unless they are shared.
 
     \b
     Examples:
@@ -462,7 +478,12 @@ def detach(names: tuple[str, ...], head: str | None, options: RequestOptions) ->
     """
     changes = {name: _detach_request(name, head or "") for name in names}
     with connect() as client:
-        start_jobs(client, changes, options)
+        validate_names(client, options.apply_each(changes))
+        batch = Batch(tuple(changes))
+        for name, follower in followers_among(client, names).items():
+            if not follower.shared and ask_volume(client, follower.follows).head:
+                del changes[name]
+        start_jobs(client, changes, options, batch=batch)
 
 
 def _detach_request(name: str, head: str) -> requests.ChangeRequest:

@@ -64,6 +64,7 @@ def leave(name: str, within_s: float) -> None:
     """Ensure that a volume is not attached to this host.
 
     Refused while the volume is in use. vastsky-attach@NAME.service runs this command when it stops.
+    A follower is detached with its group, unless the main volume is served.
 
     \b
     Example:
@@ -139,7 +140,8 @@ def _leave(client: Client, name: str, deadline_s: float) -> None:
             if not me or not (is_user if view.users else view.head == me):
                 return
             if job is None:
-                request = requests.DetachVolume(volume=name, head=me if view.shared else "")
+                whole = _detached_as(client, view, me)
+                request = requests.DetachVolume(volume=whole, head=me if view.shared else "")
                 job = client.ask(request, requests.JobStarted).job
             job = _refresh(client, job)
             why = "this host has not detached it yet"
@@ -148,6 +150,13 @@ def _leave(client: Client, name: str, deadline_s: float) -> None:
         except UnreachableError as error:
             why = error.message
         _wait(deadline_s, f"volume {name} was not detached in time: {why}")
+
+
+def _detached_as(client: Client, view: views.VolumeView, me: str) -> str:
+    """Returns the volume to detach. The members of a group are unmounted in any order, and only the
+    last of them can take the group along. A main volume with services is left to its head."""
+    main = _view(client, view.follows) if view.follows and not view.shared else view
+    return main.name if main.head == me and main.service is None else view.name
 
 
 def _refresh(client: Client, job: Job) -> Job | None:

@@ -68,8 +68,8 @@ def _wait_for_device(name: str) -> None:
 def replace(name: str, new: str, options: RequestOptions) -> None:
     """Put the volume NEW, such as a restored backup, in a volume's place.
 
-    NEW takes over the name, settings, services, schedules and backups, and standby volumes follow
-    it. The former volume remains as replaced-ID, with its data and snapshots. Both must be
+    NEW takes over the name, settings, services, group, schedules and backups, and standby volumes
+    follow it. The former volume remains as replaced-ID, with its data and snapshots. Both must be
     detached. NEW keeps its own size, layout, copies and provisioning, and loses its own schedules,
     labels and standby heads. --dry-run lists the differences.
 

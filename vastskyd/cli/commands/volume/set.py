@@ -15,7 +15,7 @@ from vastskyd.cli.commands.volume.layout_options import (
     legs_option,
     note_limits,
 )
-from vastskyd.cli.completion import class_names, standby_names
+from vastskyd.cli.completion import class_names, main_volume_names, standby_names
 from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import change_now, start_job
 from vastskyd.cli.options import DURATION, Choice, RequestOptions, job_options, not_empty, option
@@ -37,6 +37,9 @@ from vastskyd.model.cluster.records import COPIES_MAX, CacheMode, Layout, Transp
 @option("--standby", field=requests.SetStandby.heads, multiple=True, metavar="HEAD",
         shell_complete=standby_names)  # fmt: skip
 @option("--no-standby", is_flag=True, help="Remove all standby heads, disabling failover.")
+@option("--follow", field=requests.SetFollow.main, metavar="VOLUME", callback=not_empty,
+        shell_complete=main_volume_names)  # fmt: skip
+@option("--no-follow", is_flag=True, help="Make the volume independent of its main volume.")
 @option("--transport", field=requests.SetVolumeTransport.transport, type=Choice(Transport))
 @option("--cache", field=requests.SetVolumeCache.cache, type=Choice(CacheMode))
 @option("--label", "add_labels", field=requests.SetLabels.add, multiple=True, metavar="LABEL")
@@ -76,6 +79,7 @@ def set_(
       vastskyctl volume set data --local-copy
       vastskyctl volume set data --standby head1 --standby head2
       vastskyctl volume set data --no-standby
+      vastskyctl volume set wal --follow db
       vastskyctl volume set data --transport iscsi
       vastskyctl volume set data --cache write-back
       vastskyctl volume set data --label owner=web --remove-label new
@@ -93,6 +97,11 @@ def set_(
 
     A transport change switches one leg at a time, and I/O to that leg pauses for a few seconds.
     On an attached volume, it waits while the only manager is in maintenance.
+
+    A follower has the head and the standby heads of its main volume, and keeps them after
+    --no-follow. It can be mounted and have a floating address, but only the main volume has units.
+    Shares, iSCSI exports, and the volumes of object stores, Kubernetes and Proxmox VE cannot be in
+    a group.
 
     The schedule never deletes snapshots that were created manually. Turning it off keeps the
     existing snapshots.
@@ -113,6 +122,10 @@ def set_(
 def _request(name: str, reshaped: bool, scheduled: bool, **given: Any) -> requests.SetVolume:
     """Returns the request without the layout and the schedule, which depend on the volume."""
     no_class, no_standby = given.pop("no_class"), given.pop("no_standby")
+    if given.pop("no_follow"):
+        if given["follow"]:
+            raise click.UsageError("specify either --follow VOLUME or --no-follow")
+        given["follow"] = ""
     settings = {option: value for option, value in given.items() if value not in (None, ())}
     if sum(map(bool, (no_class, given["disk_class"], reshaped or given["copies"]))) > 1:
         raise click.UsageError(
@@ -125,7 +138,8 @@ def _request(name: str, reshaped: bool, scheduled: bool, **given: Any) -> reques
         raise click.UsageError(
             "specify at least one of --copies N, --layout, --legs N, --transport, --cache,"
             " --label, --remove-label, --for-guest, --no-for-guest, --class CLASS, --local-copy,"
-            " --shared, --protect, --snapshot-every TIME, and either --standby HEAD or --no-standby"
+            " --shared, --protect, --snapshot-every TIME, --follow VOLUME, --no-follow, and either"
+            " --standby HEAD or --no-standby"
         )
     return request
 

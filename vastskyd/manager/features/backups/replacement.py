@@ -8,10 +8,13 @@ from vastskyd.manager.commands.settings import check_volume
 from vastskyd.manager.rules.deletion import check_deletion
 from vastskyd.manager.rules.legs.bad_sectors import lost_note
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.groups.combinations import leave_command, main_name
+from vastskyd.manager.state.groups.members import followers_of, members_of
 from vastskyd.manager.state.identities import inherited_plans
 from vastskyd.manager.state.new_ids import new_volume_id
 from vastskyd.manager.state.pools import is_thin
 from vastskyd.manager.state.space.geometry import full_copies
+from vastskyd.manager.state.space.shortage import list_names
 from vastskyd.manager.state.volumes import WAIT_HINT, check_created, check_detached, check_name_free
 from vastskyd.model.api.requests import ReplaceVolume
 from vastskyd.model.cluster.layouts import LAYOUTS
@@ -36,6 +39,7 @@ def replace_volume(context: PlanningContext, request: ReplaceVolume) -> None:
     if new.lost_ranges:
         context.warn_always(lost_note(replace(new, name=old.name)))
     context.warnings.extend(_losses(old, new))
+    context.warnings.extend(_group_notes(context, heir, new))
     message = f"volume {new.name} has replaced volume {old.name}, which remains as {name}"
     context.event(Severity.INFO, "volume-renamed", new.id, message)
 
@@ -58,6 +62,17 @@ def _losses(old: Volume, new: Volume) -> Iterator[str]:
         yield f"the data of volume {new.name} is no longer backed up; to continue: `{command}`"
 
 
+def _group_notes(context: PlanningContext, heir: Volume, new: Volume) -> Iterator[str]:
+    records = context.records
+    if new.follows and new.follows != heir.follows:
+        yield f"volume {new.name} no longer follows {main_name(records, new)}"
+    if others := [each.name for each in members_of(records, heir) if each.id != heir.id]:
+        yield (
+            f"volume {heir.name} forms a group with {list_names(others)}; all members must have"
+            " data of the same time before the group is attached"
+        )
+
+
 def _check(context: PlanningContext, old: Volume, new: Volume) -> None:
     if old.id == new.id:
         raise InvalidError(f"volume {old.name} cannot replace itself")
@@ -69,6 +84,12 @@ def _check(context: PlanningContext, old: Volume, new: Volume) -> None:
                 f"volume {volume.name} has a backup job", hint=f"{WAIT_HINT}, or cancel it"
             )
     check_deletion(context, old)
+    if followers := followers_of(context.records, new):
+        raise ConflictError(
+            f"volume {new.name} is followed by {list_names(each.name for each in followers)}",
+            hint=f"use them to replace the followers of {old.name} first, or release each:"
+            f" {leave_command(followers[0])}",
+        )
     if new.serving is not None:
         hint = f"remove them: `vastskyctl volume serve {new.name} --stop`"
         raise ConflictError(f"volume {new.name} has services of its own", hint=hint)

@@ -15,13 +15,12 @@ from vastskyd.manager.state.clones import is_on_source, is_tentative
 from vastskyd.manager.state.context import DEAD_S, PlanningContext
 from vastskyd.manager.state.uses import live_uses
 from vastskyd.model.cluster.jobs import JobKind
-from vastskyd.model.cluster.labels import selectors
+from vastskyd.model.cluster.labels import DRIVER_LABELS, selectors
 from vastskyd.model.cluster.records import AttachmentState, Severity, Volume
 from vastskyd.model.errors import ConflictError
 
 # Longer than for blocked I/O, because only the head's vastskyd may be stopped.
 REQUEST_WAIT_S = 2 * DEAD_S
-_DRIVER_LABELS = frozenset({"csi", "proxmox"})
 
 
 def fence_blocking_heads(context: PlanningContext) -> None:
@@ -47,7 +46,7 @@ def fence_blocking_heads(context: PlanningContext) -> None:
 
 def _patience_s(context: PlanningContext, volume: Volume) -> float:
     """Returns how long the volume's head may be unreachable."""
-    has_driver = not _DRIVER_LABELS.isdisjoint(selectors(volume.labels))
+    has_driver = not selectors(volume.labels).isdisjoint(DRIVER_LABELS)
     volumes, sources = context.records.volumes, volume.pool.clones if volume.pool else ()
     clones = [volumes[each.clone] for each in sources if each.clone in volumes]
     stalled = [each for each in clones if _is_stalled(context, each)]

@@ -30,6 +30,7 @@ class CreateVolume(JobRequest):
         "cache": 2,
         "shared": 2,
         "protected": 4,
+        "follow": 8,
     }
 
     name: str
@@ -75,6 +76,11 @@ class CreateVolume(JobRequest):
     """Allow several hosts to attach the volume, and its head to change under I/O."""
     protected: bool | None = None
     """Refuse to delete, roll back, replace or overwrite the volume."""
+    follow: str = ""
+    """The main volume, with which this one attaches, moves, fails over and is backed up."""
+
+    def named_volumes(self) -> tuple[str, ...]:
+        return (self.follow,) if self.follow else ()
 
 
 class RenameVolume(ChangeRequest):
@@ -375,6 +381,8 @@ class SetFollow(ChangeRequest):
 class SetVolume(JobRequest):
     """Changes several settings of a volume, or none if one is refused. Omitted ones stay."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"follow": 8}
+
     volume: str
     for_guest: bool | None = None
     """Whether the detached volume is the disk of a virtual machine."""
@@ -408,6 +416,11 @@ class SetVolume(JobRequest):
     """The heads to fail over to, in order of preference."""
     protected: bool | None = None
     """Whether the volume is protected against deletion."""
+    follow: str | None = None
+    """The main volume; empty for none."""
+
+    def named_volumes(self) -> tuple[str, ...]:
+        return (self.volume, self.follow) if self.follow else (self.volume,)
 
     def parts(self) -> dict[str, ChangeRequest]:
         """Returns the requests for the single settings, each after those that its check reads."""
@@ -415,6 +428,7 @@ class SetVolume(JobRequest):
         layout, copies = self.layout, self.copies
         every_s, keep = self.snapshot_every_s, self.snapshot_keep or SNAPSHOTS_KEPT
         parts = {
+            "no-follow": self.follow == "" and SetFollow(volume=v, main=""),
             "for-guest": self.for_guest is not None
             and SetForGuest(volume=v, for_guest=self.for_guest),
             "labels": (add or remove) and SetLabels(volume=v, add=add, remove=remove),
@@ -431,6 +445,7 @@ class SetVolume(JobRequest):
             "snapshots": every_s is not None
             and SetSnapshotSchedule(volume=v, every_s=every_s, keep=keep),
             "standby": self.standby is not None and SetStandby(volume=v, heads=self.standby),
+            "follow": self.follow and SetFollow(volume=v, main=self.follow),
             "protected": self.protected is not None
             and SetProtected(volume=v, protected=self.protected),
         }  # fmt: skip

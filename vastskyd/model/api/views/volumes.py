@@ -267,6 +267,8 @@ class VolumeView(Record):
         "stopped": 5,
         "lost_ranges": 5,
         "errors": 6,
+        "follows": 8,
+        "followers": 8,
     }
 
     id: VolumeId
@@ -387,6 +389,10 @@ class VolumeView(Record):
     errors: tuple[Problem, ...] = ()
     """The errors that `health` does not express, such as lost blocks or a split brain. A volume is
     healthy if it is `redundant` and has none."""
+    follows: str = ""
+    """The name of the main volume that this one follows; empty for none."""
+    followers: tuple[str, ...] = ()
+    """The names of the volumes that follow this one, in order."""
 
     def is_healthy(self) -> bool:
         return self.health == "redundant" and not self.errors

@@ -1,0 +1,27 @@
+"""Checks the groups of rebuilt volumes, whose settings may be of different ages."""
+
+from collections.abc import Collection, Iterator
+
+from vastskyd.manager.state.cluster_state import Transaction
+from vastskyd.manager.state.groups.combinations import group_error
+from vastskyd.manager.state.groups.members import copy_standby_heads, is_follower, main_of
+from vastskyd.model.ids import VolumeId
+
+
+def settle_groups(records: Transaction, returned: Collection[VolumeId] = ()) -> Iterator[str]:
+    """Releases the followers that their group rules out, and yields notes for the user. Volumes
+    that have `returned` to a running cluster are the first to go.
+
+    A follower of a missing volume stays one, because that volume may still return.
+    """
+    followers = [each for each in records.volumes.values() if is_follower(each)]
+    followers.sort(key=lambda each: (each.id not in returned, each.name))
+    for volume in (records.volumes[each.id] for each in followers):
+        main = main_of(records, volume)
+        if main is None:
+            continue
+        if error := group_error(records, volume, main):
+            records.update(volume, follows="")
+            yield f"volume {volume.name} no longer follows {main.name}: {error.message}"
+        elif volume.standby != main.standby:
+            copy_standby_heads(records, main)
