@@ -181,7 +181,7 @@ class RealTarget(FakeVolumeTarget):
         return await self._on_head(self._real.serve(replace(volume, device=device)))
 
     async def disconnect(self, volume):
-        if volume in self._kernel.served:
+        if self._kernel.served:
             await self._on_head(self._real.disconnect(volume))
         await super().disconnect(volume)
 

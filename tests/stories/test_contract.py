@@ -10,7 +10,7 @@ from tests.stories.site_fixtures import MOUNT, run_story
 from vastskyd.model.cluster.serving import Mount, Serving
 from vastskyd.model.errors import BusyError, DeviceError
 from vastskyd.model.units import MIB
-from vastskyd.ports.volume_target import CommonFaultError, ServedVolume, ServiceStatus
+from vastskyd.ports.volume_target import CommonFaultError, Follower, ServedVolume, ServiceStatus
 from vastskyd.simulator.kernel.volume_target import FakeVolumeTarget
 
 UNIT = "any-name@1.service"
@@ -29,6 +29,13 @@ class Fake:
     def target(self):
         """Returns the port of a new vastskyd."""
         return FakeVolumeTarget(*self.ports)
+
+    async def follower(self):
+        """Returns a second volume, and the settings with which the first one's unit needs it."""
+        await self.site.run("volume create wal 64M --attach n1")
+        view, device = await self.site.volume("wal"), self.site.world.hosts["n1"]._volume("wal")
+        wal = ServedVolume(view.id, device.path, replace(SERVING, units=()), "wal", 64 * MIB)
+        return wal, replace(self.volume, followers=(Follower(wal.volume, 1, wal.mount_point),))
 
     def break_unit(self):
         self.kernel.broken_units.add(UNIT)
@@ -60,8 +67,14 @@ class Real(Fake):
     def target(self):
         return self.site.real_target(*self.ports)
 
-    def _on_device(self, command):
-        with self.site.images.mapped(self.site.n1, self.volume.volume, 64 * MIB) as device:
+    async def follower(self):
+        wal, main = await super().follower()
+        self._on_device("mkfs.ext4 -q", wal)
+        return wal, main
+
+    def _on_device(self, command, volume=None):
+        volume = volume or self.volume
+        with self.site.images.mapped(self.site.n1, volume.volume, 64 * MIB) as device:
             self.site.n1.sh(f"{command} {device}")
 
     def break_unit(self):
@@ -180,3 +193,36 @@ async def test_a_disconnected_volume_can_only_be_stopped_even_if_it_is_busy(head
             await head.target().serve(volume)
         await target.stop(volume)
     assert await target.served() == ()
+
+
+@contract
+async def test_units_run_only_while_a_follower_is_mounted(head, target, volume):
+    wal, main = await head.follower()
+    with pytest.raises(DeviceError):
+        await target.serve(main)
+    noexec = replace(wal.serving, mount=Mount(options=("noexec",)))
+    for unmount in (target.stop, lambda wal: target.serve(replace(wal, serving=noexec))):
+        await target.serve(wal)
+        await target.serve(main)
+        assert await flags(target, volume) == {"mounted", "ready"}
+        await unmount(wal)
+        assert await flags(target, volume) == {"mounted", "stopped"}
+
+
+@contract
+async def test_units_outlive_a_former_follower(head, target, volume):
+    wal, main = await head.follower()
+    for each in (wal, main, volume):
+        await target.serve(each)
+    await target.stop(wal)
+    assert await flags(target, volume) == {"mounted", "ready"}
+
+
+@contract
+async def test_a_follower_disconnects_its_main_volume_even_if_it_is_not_served(
+    head, target, volume
+):
+    wal, _ = await head.follower()
+    await target.serve(replace(volume, followers=(Follower(wal.volume, 1),)))
+    await head.target().disconnect(wal.volume)
+    assert await flags(target, volume) == {"disconnected"}

@@ -11,6 +11,12 @@ import msgspec
 from vastskyd.head.planning.assembly import Plan
 from vastskyd.head.planning.observed import ObservedDevices
 from vastskyd.head.planning.serving import Allowed, ServiceGoal, service_goal, waits_for_a_leg
+from vastskyd.head.services.followers import (
+    FollowerState,
+    follower_state,
+    has_device,
+    with_followers,
+)
 from vastskyd.head.volume_services import VolumeServices, retry_delay_s
 from vastskyd.model.changes import by_id, without
 from vastskyd.model.cluster.object_services import GatewayReport
@@ -56,6 +62,9 @@ class VolumeServer:
         self._specs: dict[VolumeId, VolumeSpec] = {}
         self._found: dict[VolumeId, ServedVolume] = {}
         self._services: dict[VolumeId, VolumeServices] = {}
+        self._usable: set[VolumeId] = set()
+        # The goals of the volumes that have followers, before those are taken into account.
+        self._main_goals: dict[VolumeId, ServiceGoal] = {}
         self.stalls: dict[VolumeId, _Stall] = {}
         self._listing: asyncio.Task[None] | None = None
         self._listing_problem = ""
@@ -94,8 +103,25 @@ class VolumeServer:
                     goal = self._with_stall(volume, goal, plans[volume].status, stalls.get(volume))
                 if volume not in self._services:
                     self._add(volume, None)
-            if volume in self._services:
+            if goal.served is not None and self._specs[volume].followers:
+                self._main_goals[volume] = goal
+            elif volume in self._services:
+                self._main_goals.pop(volume, None)
                 self._services[volume].set_goal(goal)
+        self._usable.difference_update(self._usable if observed.scope is None else observed.scope)
+        self._usable.update(spec.id for spec in desired.volumes if has_device(spec, observed))
+        self._set_main_goals()
+
+    def _set_main_goals(self) -> None:
+        """A pass that covers a follower need not cover its main volume."""
+        for volume, goal in self._main_goals.items():
+            states = [self._follower_state(each) for each in self._specs[volume].followers]
+            self._services[volume].set_goal(with_followers(goal, states))
+
+    def _follower_state(self, volume: VolumeId) -> FollowerState:
+        spec, services = self._specs.get(volume), self._services.get(volume)
+        running = None if services is None else services.running
+        return follower_state(volume, spec, running, is_usable=volume in self._usable)
 
     def has_unguided_addresses(self) -> bool:
         """Returns whether an earlier vastskyd left addresses, and no desired state has arrived."""
@@ -185,13 +211,17 @@ class VolumeServer:
     def is_stopping(self, volume: VolumeId) -> bool:
         """Returns whether a volume without users may still be open for its own services."""
         services = self._services.get(volume)
-        return self._is_listing or (services is not None and not services.finished)
+        is_served = services is not None and not services.finished
+        return self._is_listing or is_served or self._is_being_released(volume)
+
+    def _is_being_released(self, follower: VolumeId) -> bool:
+        return any(each.releases(follower) for each in self._services.values())
 
     def is_draining(self, volume: VolumeId) -> bool:
         """Returns whether a volume that should be detached is open only for its own services."""
         services = self._services.get(volume)
         if services is None or services.finished:
-            return False
+            return self._is_being_released(volume)
         return services.stops_with_clients and not services.is_busy
 
     def releases_versions(self, volume: VolumeId) -> bool:

@@ -10,7 +10,14 @@ from dataclasses import dataclass
 
 import msgspec
 
-from vastskyd.head.planning.serving import ServiceGoal, claims, is_draining, lacks_space, needs_stop
+from vastskyd.head.planning.serving import (
+    ServiceGoal,
+    claims,
+    is_draining,
+    lacks_space,
+    needs_stop,
+    only_mounted,
+)
 from vastskyd.head.services.restarts import RecentRestarts
 from vastskyd.model.cluster.object_services import GatewayReport
 from vastskyd.model.cluster.stores import foreign_cause
@@ -107,6 +114,8 @@ class VolumeServices:
         self._applied_digest = ""
         self._versions = _version_devices(present)
         self._withdrawn = False
+        # Whether a follower was not ready since the last poll, and may have stopped the units.
+        self._has_awaited = False
         self._status = ServiceStatus()
         self._clients = 0
         self._space, self._space_due_s = (0, 0), 0.0
@@ -134,6 +143,23 @@ class VolumeServices:
     @property
     def present(self) -> ServedVolume | None:
         return self._present
+
+    @property
+    def running(self) -> ServedVolume | None:
+        """The settings of the steps if they are ready and no change is due. A mount that another
+        program keeps busy continues with its former settings."""
+        goal = self._goal
+        if goal.served is None or goal.withdrawn or goal.refusal or not self._status.ready:
+            return None
+        is_current = self._applied == goal.served or isinstance(self._error, BusyError)
+        return self._present if is_current and not self._is_starting else None
+
+    def releases(self, follower: VolumeId) -> bool:
+        """Returns whether units that use the follower are being stopped."""
+        present, wanted = self._present, self._goal.served
+        if present is None or not present.has_follower(follower) or self.is_busy:
+            return False
+        return wanted is None or wanted.loses_follower(present)
 
     @property
     def gateway(self) -> GatewayReport | None:
@@ -221,8 +247,8 @@ class VolumeServices:
         """Sets the goal. A goal that takes the volume from its clients cancels the work in
         progress, which may be waiting for I/O, and which must not start a step after the head was
         fenced. So does a gateway's new configuration, because the gateway may be waiting for a
-        former head. So does skipping the check for data, which can take hours. For other
-        changes, see `_watch`."""
+        former head. So does skipping the check for data, which can take hours, and the loss
+        of a follower. For other changes, see `_watch`."""
         old, self._goal = self._goal, goal
         if goal == old and self._task is not None:
             return
@@ -232,13 +258,18 @@ class VolumeServices:
         if is_rerouted or goal.settings != old.settings:  # the problems were of other settings
             self._status = msgspec.structs.replace(self._status, problem="", idle="")
             self._error, self._starts = None, _FailedStarts()
+        if goal.awaited and not old.awaited and goal.served != self._applied:
+            log.info("volume %s: its units wait for %s", self._volume, ", ".join(goal.awaited))
+        self._has_awaited |= bool(goal.awaited)
         self._failures, self._retry_s = 0, 0.0
         self._wakeup.set()
         if (goal.served is None) != (old.served is None) or goal.withdrawn:
             self._end_wait()
         ends = old.served is not None and goal.served is None
-        if old.served and goal.served and goal.served.ends_blank_check(old.served):
-            ends = True
+        if old.served and goal.served:
+            ends = goal.served.ends_blank_check(old.served) or goal.served.loses_follower(
+                old.served
+            )
         if self._task is None or ends or is_rerouted or (goal.withdrawn and not old.withdrawn):
             self._replace_task()
 
@@ -321,10 +352,23 @@ class VolumeServices:
         if taken:
             raise BusyError(f"another volume still uses {', '.join(taken)}")
         if wanted is not None and self._may_start():
-            if self._applied_digest != goal.settings:  # the former settings may return
-                self._applied_digest = ""
+            await self._apply(wanted, goal)
+
+    async def _apply(self, wanted: ServedVolume, goal: ServiceGoal) -> None:
+        if self._applied_digest != goal.settings:  # the former settings may return
+            self._applied_digest = ""
+        if self._present is not None and wanted.loses_follower(self._present):
+            log.warning("volume %s: stopping its units: a follower has left", self._volume)
+            self._applied_digest = ""
+            await self._keep_serving(only_mounted(self._present))
+        if self._has_awaited and not goal.awaited:
+            await self._poll()
+        self._has_awaited = bool(self._goal.awaited)
+        if not (goal.awaited or self._has_awaited):
             await self._keep_serving(wanted)
-            self._applied_digest = goal.settings
+        elif not (self._applied and self._applied.differs_only_in_followers(wanted)):
+            return
+        self._applied_digest = goal.settings
 
     async def _find_present(self) -> None:
         served = await self._target.served()
@@ -415,8 +459,10 @@ class VolumeServices:
             return None
 
     def _count_restarts(self) -> None:
-        """Units may end without a fault of theirs while writes wait, and in a shutdown."""
-        if self._applied is None or self._applied != self._goal.served or not self._may_start():
+        """Units may end without a fault of theirs while writes wait, with a follower's mount, and
+        in a shutdown."""
+        is_current = self._applied is not None and self._applied == self._goal.served
+        if not is_current or self._has_awaited or not self._may_start():
             self._recent.pause()
         else:
             self._recent.observe(self._status, self._clock.monotonic_s(), self._clock.now_s())
@@ -483,7 +529,8 @@ class VolumeServices:
             self._poll_problem = as_vastsky_error(f"serving volume {self._volume}", raised).message
         else:
             self._poll_problem = ""
-            self._count_failure(self._clock.monotonic_s())
+            if not self._has_awaited:
+                self._count_failure(self._clock.monotonic_s())
             self._count_restarts()
         # Each change wakes up the manager, so those below 1% are reported less often.
         space, now_s = self._status.space, self._clock.monotonic_s()
@@ -492,7 +539,7 @@ class VolumeServices:
         self._publish()
 
     def _publish(self) -> None:
-        state = (self.report(), self._versions, self.is_busy, self.slow_stop)
+        state = (self.report(), self._versions, self.is_busy, self.slow_stop, self.running)
         if state != self._published:
             self._published = state
             self._changed()

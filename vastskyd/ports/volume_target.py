@@ -25,6 +25,16 @@ class PreviousVersion(msgspec.Struct, frozen=True):
     device: str
 
 
+class Follower(msgspec.Struct, frozen=True):
+    """Another volume that a volume's units use."""
+
+    volume: VolumeId
+    epoch: int | None = None
+    """That of its attachment; None if it is not attached to this head, or is leaving."""
+    mount_point: str = ""
+    """Empty if the units use its device."""
+
+
 class ServedVolume(msgspec.Struct, frozen=True):
     """A volume's device and its services. `name` to `cipher_device` are set only for a mount."""
 
@@ -45,6 +55,8 @@ class ServedVolume(msgspec.Struct, frozen=True):
     """The device below dm-crypt, while `Mount.if_blank` needs it."""
     discards: bool = False
     """Whether iSCSI initiators may trim the volume."""
+    followers: tuple[Follower, ...] = ()
+    """Set only with units. They are stopped before a follower is unmounted."""
 
     @property
     def mount_point(self) -> str:
@@ -55,6 +67,17 @@ class ServedVolume(msgspec.Struct, frozen=True):
         """Whether the volume is now to be formatted without the check that `old` may still run."""
         before, now = old.serving.mount, self.serving.mount
         return bool(before and now and before.if_blank and now.create and not now.if_blank)
+
+    def has_follower(self, volume: VolumeId) -> bool:
+        return any(each.volume == volume for each in self.followers)
+
+    def differs_only_in_followers(self, other: "ServedVolume") -> bool:
+        return msgspec.structs.replace(other, followers=self.followers) == self
+
+    def loses_follower(self, old: "ServedVolume") -> bool:
+        """Whether the attachment that `old` uses has ended for a volume that still follows."""
+        used = {each.volume: each.epoch for each in old.followers if each.epoch is not None}
+        return any(used.get(each.volume, each.epoch) != each.epoch for each in self.followers)
 
 
 class Interruption(msgspec.Struct, frozen=True):
@@ -175,7 +198,8 @@ class VolumeTarget(Protocol):
 
         A running iSCSI target may differ only in its initiators and `discards`. The settings of a
         mounted volume may differ from the present ones, except for `device`: only the affected
-        steps are reloaded or restarted. Raises DeviceError if a step fails."""
+        steps are reloaded or restarted. The followers' mounts must be served already; a change of
+        followers restarts nothing. Raises DeviceError if a step fails."""
 
     async def withdraw_address(self, volume: VolumeId) -> None:
         """Stops answering for the floating address until the next `serve`. Connections stay open.
@@ -184,13 +208,14 @@ class VolumeTarget(Protocol):
     async def disconnect(self, volume: VolumeId) -> None:
         """Cuts all clients off, without waiting for I/O in flight. When it returns, no client can
         learn how a request ended; units without an address have been killed. Does nothing if the
-        volume is not served.
+        volume is not served. A volume that has it as a follower is disconnected too.
 
         It may be called during `stop`, and after a `serve` that was cancelled or whose vastskyd
         died. Until `stop`, neither that `serve`, a later one nor systemd may undo it."""
 
     async def stop(self, volume: ServedVolume) -> None:
         """Stops all steps and releases the device. Returns when all requests have completed.
+        The units that have its mount as a follower stop first.
 
         Raises BusyError if another program still uses the mount. After `disconnect`, such a mount
         is detached instead."""

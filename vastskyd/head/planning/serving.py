@@ -48,6 +48,8 @@ class ServiceGoal(msgspec.Struct, frozen=True):
     """Why the volume is only mounted."""
     reason: str = ""
     """Why `served` is None, for the log."""
+    awaited: tuple[str, ...] = ()
+    """The names of the followers that are not ready. Until they are, no step starts."""
 
 
 def service_goal(
@@ -155,6 +157,12 @@ def claims(served: ServedVolume | None) -> frozenset[str]:
     serving = served.serving
     found = (serving.ip, *serving.units, served.mount_point)
     return frozenset(filter(None, found))
+
+
+def only_mounted(served: ServedVolume) -> ServedVolume:
+    """Returns the settings that stop a volume's units and its address, and keep its mount."""
+    serving = Serving(initiators=(), user="", secret="", mount=served.serving.mount)
+    return msgspec.structs.replace(served, serving=serving, followers=())
 
 
 def needs_stop(present: ServedVolume, wanted: ServedVolume | None) -> bool:

@@ -6,6 +6,7 @@ import msgspec
 
 from vastskyd.manager.derived.extent_sources import readable_extents
 from vastskyd.manager.state.cluster_state import Change, ClusterState
+from vastskyd.manager.state.groups.members import main_of
 from vastskyd.manager.state.indexes import standby_legs
 from vastskyd.model.clone_sources import source_volume
 from vastskyd.model.cluster.backups import BackupTask
@@ -125,6 +126,8 @@ class Dependents:
         for volume in (old, new):
             if isinstance(volume, Volume) and volume.attachment is not None:
                 self.volumes[volume.attachment.head, volume.id] = None
+            if isinstance(volume, Volume) and (main := main_of(self._records, volume)):
+                self.add_volumes([main.id])
             if isinstance(volume, Volume) and volume.pool is not None:
                 self.add_volumes(each.clone for each in volume.pool.clones)
             if isinstance(volume, Volume) and volume.needs_sources:

@@ -14,6 +14,7 @@ from vastskyd.manager.state.caches import is_cached, is_looped_back, is_write_ba
 from vastskyd.manager.state.clones import has_readers
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.encryption import crypt_spec
+from vastskyd.manager.state.groups.members import followers_of
 from vastskyd.manager.state.leg_status import (
     fork_revision,
     has_rebooted,
@@ -274,6 +275,7 @@ def volume_spec(
         exposed=not attachment.mending,
         moving=not attachment.mending and attachment.then not in (None, attachment.head),
         serving=volume.serving,
+        followers=_followers_for_units(context, volume),
         pool=_pool_spec(context, volume),
         for_guest=volume.for_guest,
         crypt=crypt_spec(volume),
@@ -285,6 +287,13 @@ def volume_spec(
     for extension in context.extensions:
         spec = extension.volume_spec(context, volume, spec)
     return spec
+
+
+def _followers_for_units(context: PlanningContext, volume: Volume) -> tuple[VolumeId, ...]:
+    """The order is that of the ids, so that a rename changes nothing."""
+    if volume.serving is None or not volume.serving.units:
+        return ()
+    return tuple(sorted(each.id for each in followers_of(context.records, volume)))
 
 
 def _snapshot_spec(snapshot: Snapshot) -> SnapshotSpec:

@@ -480,6 +480,7 @@ class VolumeSpec(SparseRecord):
         "holders": 6,
         "salvage": 6,
         "moving": 6,
+        "followers": 8,
     }
 
     id: VolumeId
@@ -513,6 +514,8 @@ class VolumeSpec(SparseRecord):
     salvage: SalvageOrder | None = None
     moving: bool = False
     """It is being detached because another head takes it over."""
+    followers: tuple[VolumeId, ...] = ()
+    """Its units start only when these volumes are ready on the same head."""
 
     def active_segments(self) -> tuple[SegmentSpec, ...]:
         """Returns the data segments, and then the journals."""

@@ -149,6 +149,9 @@ class FakeVolumeTarget:
             if old is not None:
                 self._check_change(old, volume)
             self._check_conflicts(volume)
+            self._check_followers(volume)
+            if old is not None and old.followers and not volume.serving.units:
+                await self._stop_units(kernel.steps[old.volume])
             steps = self._record(volume)
             steps.stopping_until_s = 0.0
             if old is not None and _main_unit(old) != _main_unit(volume):
@@ -178,6 +181,8 @@ class FakeVolumeTarget:
         if old.mount_point != new.mount_point and self._mount_point(new.mount_point).fault:
             raise DeviceError(self._mount_point(new.mount_point).problem("this head"))
         if _mount_settings(old) != _mount_settings(new):
+            for steps in self._main_steps(old):
+                steps.running, steps.job = False, None
             self._check_idle(old)
 
     def _check_conflicts(self, new: ServedVolume) -> None:
@@ -188,6 +193,20 @@ class FakeVolumeTarget:
                 assert set(new.serving.units).isdisjoint(other.serving.units), "one unit"
                 if new.objects is not None and other.objects is not None:
                     assert abs(new.objects.port - other.objects.port) > 3, "one port"
+
+    def _check_followers(self, volume: ServedVolume) -> None:
+        for each in volume.followers:
+            served = self._kernel.served.get(each.volume)
+            if each.mount_point and (served is None or served.mount_point != each.mount_point):
+                raise DeviceError(f"a dependency of {_main_unit(volume)} has failed")
+
+    def _main_steps(self, mount: ServedVolume) -> list[ServedSteps]:
+        """Returns the steps of the volumes whose units are bound to this mount."""
+        return [
+            self._kernel.steps[main.volume]
+            for main in self._kernel.served.values()
+            if any(each.volume == mount.volume and each.mount_point for each in main.followers)
+        ]
 
     def _check_idle(self, served: ServedVolume) -> None:
         steps = self._kernel.steps[served.volume]
@@ -254,9 +273,11 @@ class FakeVolumeTarget:
 
     async def disconnect(self, volume: VolumeId) -> None:
         async with self._door.step("volumes.disconnect"):
-            self._kernel.initiators.pop(volume, None)
-            if (steps := self._kernel.steps.get(volume)) is not None:
-                steps.cut, steps.reachable, steps.job = True, False, None
+            mains = (e.volume for e in self._kernel.served.values() if e.has_follower(volume))
+            for each in (volume, *mains):
+                self._kernel.initiators.pop(each, None)
+                if (steps := self._kernel.steps.get(each)) is not None:
+                    steps.cut, steps.reachable, steps.job = True, False, None
 
     async def stop(self, volume: ServedVolume) -> None:
         async with self._door.step("volumes.stop"):
@@ -265,19 +286,26 @@ class FakeVolumeTarget:
             served, steps = kernel.served.get(volume.volume), kernel.steps.get(volume.volume)
             if served is None or steps is None:
                 return
-            steps.running, steps.reachable, steps.job = False, False, None
+            steps.reachable = False
             kernel.initiators.pop(volume.volume, None)
-            if kernel.service_stop_s and not steps.cut:
-                now_s = asyncio.get_running_loop().time()
-                steps.stopping_until_s = steps.stopping_until_s or now_s + kernel.service_stop_s
-                await asyncio.sleep(steps.stopping_until_s - now_s)
-                steps.stopping_until_s = 0.0
+            for main in self._main_steps(served):
+                if main.running or main.job or main.stopping_until_s:
+                    await self._stop_units(main)
+            await self._stop_units(steps)
             if served.serving.mount is not None:
                 self._check_idle(served)
                 for block, _ in steps.opened[:1]:  # a shutdown may have unmounted it already
                     await kernel.call("unmount", _unmount(block), JOB_TIMEOUT_S)
             self._close(steps)
             del kernel.served[volume.volume], kernel.steps[volume.volume]
+
+    async def _stop_units(self, steps: ServedSteps) -> None:
+        steps.running, steps.job = False, None
+        if (stop_s := self._kernel.service_stop_s) and not steps.cut:
+            now_s = asyncio.get_running_loop().time()
+            steps.stopping_until_s = steps.stopping_until_s or now_s + stop_s
+            await asyncio.sleep(steps.stopping_until_s - now_s)
+            steps.stopping_until_s = 0.0
 
 
 def _main_unit(volume: ServedVolume) -> str:

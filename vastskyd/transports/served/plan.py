@@ -91,6 +91,11 @@ def needs_remount(old: ServedVolume, new: ServedVolume) -> bool:
     )
 
 
+def needs_reload(old: ServedVolume, new: ServedVolume) -> bool:
+    """Returns whether the mount options, the drop-ins or the file servers' settings may differ."""
+    return (old.serving, old.followers) != (new.serving, new.followers)
+
+
 def changes_owner(old: ServedVolume, new: ServedVolume) -> bool:
     return (old.serving.mount or Mount()).owner != (new.serving.mount or Mount()).owner
 
@@ -153,6 +158,7 @@ def _variables(volume: ServedVolume) -> dict[str, str]:
     quotas = ":".join(each for each in mount.options if each.endswith("quota"))
     create += quotas and f",quotatype={quotas}"
     adopted = None if mount.create or mount.created else serving.store
+    mounted_followers = (each for each in volume.followers if each.mount_point)
     group = smb_domain.DOMAIN_USERS_ID if serving.domain else smb.GROUP_ID
     return {
         "NAME": volume.name,
@@ -171,6 +177,7 @@ def _variables(volume: ServedVolume) -> dict[str, str]:
         "VERSIONS": f"{MOUNT_ROOT}/.versions/{volume.volume}",
         "SNAPSHOTS": " ".join(f"{each.name}={each.device}" for each in volume.versions),
         "UNITS": " ".join(serving.units),
+        "FOLLOWERS": " ".join(f"{each.volume}={each.mount_point}" for each in mounted_followers),
         "ADDRESS": serving.address,
         "NETWORK": serving.network,
         "GATEWAY": serving.gateway,

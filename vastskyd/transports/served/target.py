@@ -64,6 +64,8 @@ class ServedVolumes:
     _announcements: dict[VolumeId, Announcement] = field(default_factory=dict, init=False)
     _refusals: dict[VolumeId, holders.Refusal] = field(default_factory=dict, init=False)
 
+    _kill_locks: dict[VolumeId, asyncio.Lock] = field(default_factory=dict, init=False)
+
     def __post_init__(self) -> None:
         self._polled = PolledUnits(self.systemd, self.invocations, self.proc)
 
@@ -73,9 +75,12 @@ class ServedVolumes:
     def _objects(self, volume: VolumeId) -> objects.ObjectUnits:
         return objects.ObjectUnits(self.root / volume)
 
-    async def _iscsi_targets(self) -> dict[VolumeId, ServedVolume]:
+    def _applied_volumes(self) -> list[ServedVolume]:
         applied = (SettingsDirectory(path).applied() for path in self.root.glob("*"))
-        volumes = (each.volume for each in applied if each is not None)
+        return [each.volume for each in applied if each is not None]
+
+    async def _iscsi_targets(self) -> dict[VolumeId, ServedVolume]:
+        volumes = self._applied_volumes()
         known = {each.volume: each.serving for each in volumes if each.serving.mount is None}
         return {each.volume: each for each in await self.iscsi.served(known)}
 
@@ -403,7 +408,7 @@ class ServedVolumes:
         # Our own servers are ordered after them; a user's units only once the mount has started.
         if old is not None or volume.serving.units:
             await job("start", plan.foundations(volume))
-        if old is not None and (not old.complete or old.volume.serving != volume.serving):
+        if old is not None and (not old.complete or plan.needs_reload(old.volume, volume)):
             await job("reload", mount)  # for mount options and drop-ins
             states = await self.systemd.states(plan.file_servers(volume))
             try:
@@ -484,6 +489,11 @@ class ServedVolumes:
             await self.systemd.run(("/bin/bash", str(directory.path / "steps"), "address_stop"))
 
     async def disconnect(self, volume: VolumeId) -> None:
+        mains = [each.volume for each in self._applied_volumes() if each.has_follower(volume)]
+        for each in (volume, *mains):
+            await self._disconnect(each)
+
+    async def _disconnect(self, volume: VolumeId) -> None:
         directory = self._directory(volume)
         applied, is_repeated = directory.applied(), directory.has("fenced")
         if applied is not None:
@@ -495,11 +505,17 @@ class ServedVolumes:
             await self.withdraw_address(volume)  # the next head has it
             raise
         await self.withdraw_address(volume)
-        if applied is not None:
-            # Without an address, nothing else keeps them from answering.
-            units = (*plan.object_servers(applied.volume), *applied.volume.serving.units)
-            # Only a unit's `ExecStopPost=` can still stop the containers that it has started.
-            states = await self.systemd.states(applied.volume.serving.units if is_repeated else ())
+        if applied is not None:  # without an address, nothing else keeps its units from answering
+            await self._kill(
+                applied.volume, may_clean_up=is_repeated or bool(applied.volume.followers)
+            )
+
+    async def _kill(self, volume: ServedVolume, *, may_clean_up: bool) -> None:
+        """Only a unit's `ExecStopPost=` can still stop the containers that it has started, so it is
+        spared. The members of a group are disconnected concurrently."""
+        units = (*plan.object_servers(volume), *volume.serving.units)
+        async with self._kill_locks.setdefault(volume.volume, asyncio.Lock()):
+            states = await self.systemd.states(volume.serving.units if may_clean_up else ())
             spared = {name for name, state in states.items() if state.cleaning_up}
             await self.systemd.kill([each for each in units if each not in spared])
 
@@ -519,6 +535,7 @@ class ServedVolumes:
                 raise
             await self.withdraw_address(volume.volume)
         self._refusals.pop(volume.volume, None)
+        self._kill_locks.pop(volume.volume, None)
         if directory.has("steps"):
             await self.systemd.reset_failed([plan.unit("*", volume.volume)])
             directory.remove()

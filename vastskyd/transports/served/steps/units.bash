@@ -1,6 +1,6 @@
 # Binds the user's units to the volume.
 
-# Makes the user's units depend on this volume, and start in the order of UNITS.
+# Makes the user's units depend on this volume and its followers, and start in the order of UNITS.
 bind_units() {
     local path unit previous='' text changed=$SETTINGS/changed-units
     for path in /run/systemd/system/*.d/"$DROP_IN"; do
@@ -62,14 +62,21 @@ stop_unbound() {
 drop_in() {
     local needs="vastsky-mount@$ID.service${IN_NAMESPACE:+ vastsky-net@$ID.service}" shown
     local asked=Type,TriggeredBy,ProtectSystem,ReadOnlyPaths,BindReadOnlyPaths,PrivateMounts,PrivateNetwork
+    local follower mounts=("$MOUNT") path
+    for follower in ${FOLLOWERS:-}; do
+        needs+=" vastsky-mount@${follower%%=*}.service"
+        mounts+=("${follower#*=}")
+    done
     shown=$'\n'$(systemctl show "--property=$asked" "$1")$'\n'
     printf '%s\n' "[Unit]" "BindsTo=$needs" "After=$needs $2" "Before=vastsky-address@$ID.service" \
         "AssertPathExists=!$SETTINGS/fenced"
     want_sockets
     printf '%s\n' "[Service]" "Environment=VASTSKY_MOUNT=$MOUNT VASTSKY_ADDRESS=${ADDRESS%/*}"
-    # A unit already has the intended access to an application's own path.
-    if [[ $MOUNT == /srv/vastsky/* ]] && has_setting 'ProtectSystem=strict|(Bind)?ReadOnlyPaths=[[:print:]]+'; then
-        echo "ReadWritePaths=-$MOUNT"
+    if has_setting 'ProtectSystem=strict|(Bind)?ReadOnlyPaths=[[:print:]]+'; then
+        for path in "${mounts[@]}"; do
+            # A unit already has the intended access to an application's own path.
+            [[ $path != /srv/vastsky/* ]] || echo "ReadWritePaths=-$path"
+        done
     fi
     if [[ -n $IN_NAMESPACE ]]; then
         echo "NetworkNamespacePath=/run/netns/$NAMESPACE"

@@ -1,0 +1,54 @@
+"""Decides how a main volume's units depend on the volumes that follow it.
+
+The units start only when all followers are ready on this head. A follower that is not ready does
+not stop them, but the end of its attachment does. A volume without units depends on nothing.
+"""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from vastskyd.head.planning.observed import ObservedDevices
+from vastskyd.head.planning.serving import ServiceGoal
+from vastskyd.model.ids import VolumeId
+from vastskyd.model.state.desired_state import VolumeSpec
+from vastskyd.ports.volume_target import Follower, ServedVolume
+
+
+class FollowerState(NamedTuple):
+    """`name` is for the log."""
+
+    follower: Follower
+    name: str
+    is_ready: bool
+
+
+def has_device(spec: VolumeSpec, observed: ObservedDevices) -> bool:
+    """Returns whether programs can open the device of the volume's current attachment."""
+    device = observed.volumes.get(spec.id)
+    if device is None or observed.epochs(spec.id) - {spec.epoch}:
+        return False
+    return device.usable and not device.broken_off
+
+
+def follower_state(
+    volume: VolumeId, spec: VolumeSpec | None, running: ServedVolume | None, *, is_usable: bool
+) -> FollowerState:
+    """`running` are the follower's services if they are ready. `is_usable` is `has_device`."""
+    if spec is None or not (spec.attached and spec.exposed):
+        return FollowerState(Follower(volume), volume if spec is None else spec.name, False)
+    if spec.serving is None or spec.serving.mount is None:
+        return FollowerState(Follower(volume, spec.epoch), spec.name, is_usable)
+    # Until the manager has cleared `create`, another head could overwrite what the units write.
+    is_ready = is_usable and running is not None and not spec.serving.mount.create
+    point = spec.serving.mount_point(spec.name) if running is None else running.mount_point
+    return FollowerState(Follower(volume, spec.epoch, point), spec.name, is_ready)
+
+
+def with_followers(goal: ServiceGoal, states: Sequence[FollowerState]) -> ServiceGoal:
+    if goal.served is None or not goal.served.serving.units:
+        return goal
+    served = replace(goal.served, followers=tuple(each.follower for each in states))
+    awaited = tuple(each.name for each in states if not each.is_ready)
+    return replace(goal, served=served, awaited=awaited)
