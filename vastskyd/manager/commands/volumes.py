@@ -296,7 +296,7 @@ def _ongoing_attach(
         return job
     if volume.shared:
         end_attach_jobs(context, volume)
-    elif not (current.due_s or (head.online and is_interrupted(context, volume))):
+    elif not (current.is_in_transit or (head.online and is_interrupted(context, volume))):
         context.end_job(job, f"volume {volume.name} is attached already")
     return context.records.jobs[job.id]
 

@@ -273,7 +273,7 @@ def volume_spec(
         segments=specs[: len(volume.segments)],
         journals=specs[len(volume.segments) :],
         exposed=not attachment.mending,
-        moving=not attachment.mending and attachment.then not in (None, attachment.head),
+        moving=attachment.move_target is not None,
         serving=volume.serving,
         followers=_followers_for_units(context, volume),
         pool=_pool_spec(context, volume),

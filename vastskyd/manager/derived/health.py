@@ -155,7 +155,7 @@ def _awaits_own_head(context: PlanningContext, volume: Volume, on: Attachment) -
 def _unfinished_move(context: PlanningContext, volume: Volume) -> str:
     """Returns the step that a failover, or an overdue planned move, has yet to complete."""
     on = volume.attachment
-    if on is None or not (on.due_s or on.then) or awaits_start(context, volume):
+    if on is None or not (on.is_in_transit or on.move_target) or awaits_start(context, volume):
         return ""
     due_s = on.due_s or on.since_s + context.policy.attach_timeout_s
     if 0 < due_s - context.wall_s <= 2 * context.policy.attach_timeout_s:  # or a clock was wrong

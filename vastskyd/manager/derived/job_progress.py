@@ -300,7 +300,7 @@ def attachment_progress(context: PlanningContext, job: Job, volume: Volume) -> P
     if on and job.kind is JobKind.ATTACH and not on.mending:
         if on.then:
             return 0, waiting_for_head(context, volume, f"detach volume {volume.name}")
-        if on.due_s and volume.serving and on.state is AttachmentState.ATTACHED:
+        if on.is_in_transit and volume.serving and on.state is AttachmentState.ATTACHED:
             unit = pending_unit(context, volume)
             action = "start the volume's services" + (f" ({unit} is starting)" if unit else "")
             return 0, waiting_for_head(context, volume, Obstacle(action))

@@ -177,7 +177,7 @@ class RestJudge:
 
     def _is_in_use(self, volume: Volume, attachment: Attachment) -> bool:
         """Returns whether the volume's head uses all of its legs, as far as is known."""
-        if attachment.state is not _ATTACHED or attachment.mending or attachment.due_s:
+        if attachment.state is not _ATTACHED or attachment.mending or attachment.is_in_transit:
             return False
         if volume.serving and volume.serving.digest() != attachment.history.working_settings:
             return False

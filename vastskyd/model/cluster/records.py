@@ -368,7 +368,7 @@ class Attachment(SparseRecord):
     mending: bool = False
     """The attachment is for repair only and exposes no device."""
     then: NodeId | None = None
-    """The head that gets the volume next, after a repair or in a move."""
+    """The head that gets the volume next. The properties below tell why."""
     fences: NodeId | None = None
     """The previous head, which is being fenced."""
     boot_id: str = ""
@@ -380,6 +380,26 @@ class Attachment(SparseRecord):
     """Until a volume that has left a head is served again: the time from which it is reported as
     unavailable. An older manager may drop it."""
     history: MoveHistory = MoveHistory()
+
+    @property
+    def waiting_head(self) -> NodeId | None:
+        """The head on which a user's attach waits for this repair to end."""
+        return self.then if self.mending else None
+
+    @property
+    def move_target(self) -> NodeId | None:
+        """The other head for which this one detaches the volume."""
+        return None if self.mending or self.is_restarting else self.then
+
+    @property
+    def is_restarting(self) -> bool:
+        """Whether the head detaches the volume and gets it back, as in a stop of the cluster."""
+        return not self.mending and self.then == self.head
+
+    @property
+    def is_in_transit(self) -> bool:
+        """Whether the volume has left a head, and has not run on any since."""
+        return bool(self.due_s)
 
 
 class Volume(SparseRecord):
@@ -566,10 +586,10 @@ class Volume(SparseRecord):
         on = self.attachment
         if on is None or not on.mending:
             return on
-        if on.then is None:
+        if on.waiting_head is None:
             return None
         return msgspec.structs.replace(
-            on, head=on.then, state=AttachmentState.FENCING, mending=False, then=None
+            on, head=on.waiting_head, state=AttachmentState.FENCING, mending=False, then=None
         )
 
 

@@ -95,7 +95,7 @@ def begin_attachment(
     )
     if after is not None:
         history = msgspec.structs.replace(after.history, refused_s=None)
-        origin = after.origin if is_moving and after.due_s else after.head
+        origin = after.origin if is_moving and after.is_in_transit else after.head
         attachment = msgspec.structs.replace(attachment, origin=origin, history=history)
     if not is_moving:
         volume = msgspec.structs.replace(volume, moved_from=None)
@@ -204,12 +204,12 @@ def begin_move(context: PlanningContext, volume: Volume, head: NodeId) -> None:
         return
     report, attempt = service_report(context, volume), failed_attempt(on)
     problem = report.problem if report and not report.idle else ""
-    problem = attempt.error if attempt and on.due_s else problem
+    problem = attempt.error if attempt and on.is_in_transit else problem
     volume = update_history(context, volume, attempts=())
     volume = with_failure(context, volume, problem) if problem else volume
     leaving = volume.attachment or on
     source = on.head
-    if on.due_s:  # this move replaces an unfinished one, whose source may still wait for it
+    if on.is_in_transit:  # this move replaces an unfinished one, whose source may still wait for it
         source = (None if attempt else volume.moved_from) or on.head
         leaving = msgspec.structs.replace(leaving, origin=source)
     planned = msgspec.structs.replace(volume, move_to=None, moved_from=source)

@@ -399,7 +399,7 @@ def _finish(context: PlanningContext, volume: Volume, attachment: Attachment) ->
 def end_scheduled_scrub(context: PlanningContext, volume: Volume, why: str) -> bool:
     """Begins to detach a volume that is attached only for a scrub, and returns whether it was."""
     on = volume.attachment
-    if on is None or not on.mending or on.then or RepairCheck(context).needs_repair(volume):
+    if on is None or not on.mending or on.waiting_head or RepairCheck(context).needs_repair(volume):
         return False
     if volume.scrub is not None:
         cancel_scrub(context, volume, volume.scrub, why)

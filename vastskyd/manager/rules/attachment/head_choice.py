@@ -175,7 +175,7 @@ def _may_fence(volume: Volume, on: Attachment, successor: Node) -> bool:
     if volume.shared:
         has_other_users = any(user != on.head for user in staying_users(volume))
         return has_other_users or successor.maintenance is not None
-    return bool(volume.serving or on.due_s)
+    return bool(volume.serving or on.is_in_transit)
 
 
 def _may_return(context: PlanningContext, volume: Volume, move: Move, why: Vacancy) -> bool:

@@ -90,7 +90,7 @@ def _assembly_failure(context: PlanningContext, volume: Volume, on: Attachment) 
     lacks_legs = bool(lost_legs_hint(context, volume, on) or source_error(context, volume))
     progress = assembly_progress(status), lacks_legs
     erring_s = context.condition_lasted_s(volume.id, _ERROR, f"{on.epoch} {progress} {bool(code)}")
-    is_final = bool(on.due_s) and code in (ExistsError.code, DeniedError.code)
+    is_final = on.is_in_transit and code in (ExistsError.code, DeniedError.code)
     has_erred = is_final or (code and erring_s >= FAILING_S)
     if not (_has_stalled(context, volume, progress) or has_erred):
         return None
@@ -117,7 +117,7 @@ def _service_failure(context: PlanningContext, volume: Volume, on: Attachment) -
     if report is None or not problem or report.starting:
         return None
     if report.failing_s is not None:
-        is_repeated = report.failing_s >= (FAILING_S if on.due_s else RELAPSE_S)
+        is_repeated = report.failing_s >= (FAILING_S if on.is_in_transit else RELAPSE_S)
         return Failure(DeviceError(problem), Vacancy.FAILED) if is_repeated else None
     is_unfit = not head.can_serve(volume, context.records.the_cluster())
     vacancy = Vacancy.FAILED if is_unfit else Vacancy.UNUSABLE

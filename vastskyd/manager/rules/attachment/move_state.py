@@ -43,13 +43,13 @@ class Move(NamedTuple):
 
 def move_of(volume: Volume) -> Move | None:
     on = volume.attachment
-    if on is None or on.mending or is_ending(on) or on.then == on.head:
+    if on is None or on.mending or is_ending(on) or on.is_restarting:
         return None
     planned = volume.moved_from is not None
-    source = volume.moved_from or (on.origin if on.due_s else None) or on.head
-    if on.then is not None:
-        return Move(source, on.then, MovePhase.LEAVING, planned)
-    if on.due_s or (planned and on.state is not AttachmentState.ATTACHED):
+    source = volume.moved_from or (on.origin if on.is_in_transit else None) or on.head
+    if on.move_target is not None:
+        return Move(source, on.move_target, MovePhase.LEAVING, planned)
+    if on.is_in_transit or (planned and on.state is not AttachmentState.ATTACHED):
         phase = MovePhase.FAILED if failed_attempt(on) else MovePhase.ARRIVING
         return Move(source, on.head, phase, planned)
     if volume.move_to is not None and volume.move_to != on.head:

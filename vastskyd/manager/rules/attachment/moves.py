@@ -148,7 +148,7 @@ def _record_arrival(context: PlanningContext, volume: Volume) -> Volume:
     on = volume.attachment
     if on and not on.mending and has_arrived(context, volume):
         settings = volume.serving.digest() if volume.serving else on.history.working_settings
-        if on.due_s or on.history.working_settings != settings:
+        if on.is_in_transit or on.history.working_settings != settings:
             history = replace(on.history, working_settings=settings)
             arrived = replace(on, due_s=None, history=history)
             volume = context.records.update(volume, attachment=arrived, moved_from=None)
@@ -161,8 +161,10 @@ def _needs_watching(context: PlanningContext, volume: Volume, on: Attachment) ->
     """A volume that has never run since an administrator attached it stays where it was put."""
     if on.state is not AttachmentState.ATTACHED and not keeps_head(volume):
         return False  # states.py detaches it if the attach fails
-    if on.due_s or volume.moved_from or on.then:
-        return on.then != on.head
+    if on.is_restarting:
+        return False
+    if on.is_in_transit or volume.moved_from or on.move_target:
+        return True
     if not (context.node_status[on.head].online and (volume.standby or volume.shared)):
         return False
     if on.state is not AttachmentState.ATTACHED:
@@ -195,7 +197,7 @@ def _leave_failed_head(
     context: PlanningContext, volume: Volume, on: Attachment, failure: Failure
 ) -> None:
     is_own = failure.vacancy is Vacancy.FAILED
-    if not (on.due_s or volume.moved_from) and not (is_own and _has_worked(volume, on)):
+    if not (on.is_in_transit or volume.moved_from) and not (is_own and _has_worked(volume, on)):
         return
     if is_new := failed_attempt(on) is None:
         volume = with_failure(context, volume, failure.error.message)
@@ -254,7 +256,7 @@ def _redirect(context: PlanningContext, volume: Volume, head: NodeId, cause: Vas
         return
     if head == volume.moved_from:
         keep_on(context, head, volume, f"it did not run on {on.head}: {cause.message}")
-    overdue = replace(on, due_s=context.wall_s, origin=on.origin if on.due_s else on.head)
+    overdue = replace(on, due_s=context.wall_s, origin=on.origin if on.is_in_transit else on.head)
     if on.fences or not context.node_status[on.head].online:
         attach_on(context, replace(volume, attachment=overdue), head, "which cannot attach it")
     else:
@@ -304,7 +306,7 @@ def refuse_move(context: PlanningContext, volume: Volume, on: Attachment, users:
     if volume.shared or context.running_jobs(JobKind.ATTACH, subject=volume.id):
         message = f"volume {volume.name} stays on {on.head}, where it is in use: {users}"
         fail_move(context, volume, BusyError(message, hint="close it, and repeat the command"))
-    if not on.due_s:
+    if not on.is_in_transit:
         return
     update_history(context, context.records.volumes[volume.id], refused_s=context.wall_s)
     if volume.moved_from and volume.moved_from != on.head and on.history.refused_s is None:

@@ -415,7 +415,7 @@ def _attaching(context: PlanningContext, volume: Volume, attachment: Attachment)
         _with_state(context, clean, attachment, AttachmentState.ATTACHED)
         jobs = context.running_jobs(JobKind.ATTACH, subject=volume.id)
         # A shared volume also waits for its users (uses.py), and a move for the services.
-        for job in () if volume.shared or attachment.due_s else jobs:
+        for job in () if volume.shared or attachment.is_in_transit else jobs:
             context.end_job(job, f"volume {volume.name} attached on {attachment.head}")
         _announce(context, volume, attachment)
         return
@@ -441,7 +441,7 @@ def _attached(context: PlanningContext, volume: Volume, attachment: Attachment) 
     for job in context.running_jobs(JobKind.ATTACH, subject=volume.id):
         status = volume_status(context, volume)
         if not is_interrupted(context, volume):
-            if not (volume.shared or attachment.due_s):
+            if not (volume.shared or attachment.is_in_transit):
                 context.end_job(job, f"volume {volume.name} attached on {attachment.head}")
         elif _has_waited_too_long(context, job, attachment, status):
             why = _assembly_obstacle(context, volume, status)

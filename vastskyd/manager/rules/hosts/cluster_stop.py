@@ -43,7 +43,7 @@ def stop_volumes(context: PlanningContext, running: list[Volume]) -> None:
         if on is None or on.state is AttachmentState.DETACHING:
             continue
         if context.node_status[on.head].online and not _remaining_uses(context, volume):
-            begin_detach(context, volume, on, then=on.then if on.mending else on.head)
+            begin_detach(context, volume, on, then=on.waiting_head if on.mending else on.head)
 
 
 def _has_running_clone(context: PlanningContext, volume: Volume) -> bool:
