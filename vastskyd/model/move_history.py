@@ -10,6 +10,8 @@ from vastskyd.model.record import PointInTime, SparseRecord
 class FailedAttempt(SparseRecord):
     """The last time that a head could not run the volume or its services."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"first_s": 8}
+
     head: NodeId
     epoch: int
     error: str
@@ -21,6 +23,8 @@ class FailedAttempt(SparseRecord):
     had_device: bool = True
     was_listed: bool = False
     """It was a named standby head. If it no longer is, the volume does not return to it."""
+    first_s: PointInTime | None = None
+    """The time of the first of these failures, if there were several."""
 
 
 class Silence(SparseRecord):

@@ -26,7 +26,8 @@ from vastskyd.manager.derived.space import Spaces, lack_of_reserve, lack_of_spac
 from vastskyd.manager.derived.stalls import stalled_jobs, unscrubbed_volumes, unstable_legs
 from vastskyd.manager.derived.standby_heads import unready_heads
 from vastskyd.manager.derived.volume_errors import volume_errors
-from vastskyd.manager.rules.attachment.move_state import failure_hint, overloaded_heads
+from vastskyd.manager.rules.attachment.move_advice import failure_hint
+from vastskyd.manager.rules.attachment.move_state import overloaded_heads
 from vastskyd.manager.rules.hosts.ages import copies_on, describe_copy
 from vastskyd.manager.rules.hosts.certificates import certificate_problems
 from vastskyd.manager.rules.hosts.disk_discovery import ADD_DISKS, was_missed

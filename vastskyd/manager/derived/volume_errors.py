@@ -5,7 +5,7 @@ from itertools import islice
 
 from vastskyd.manager.derived.blocking_sectors import blocking_sectors
 from vastskyd.manager.derived.health import Health, Healths, volume_health
-from vastskyd.manager.rules.attachment.move_state import failure_hint
+from vastskyd.manager.rules.attachment.move_advice import failure_hint
 from vastskyd.manager.rules.legs.bad_sectors import lost_hint, lost_note
 from vastskyd.manager.rules.legs.scrub import undecided
 from vastskyd.manager.rules.pools.unreadable_clones import copy_error

@@ -228,16 +228,18 @@ def with_failure(context: PlanningContext, volume: Volume, error: str) -> Volume
     if (on := volume.attachment) is None:
         return volume
     attempts = {each.head: each for each in on.history.attempts}
+    earlier = attempts.get(on.head)
     attempts[on.head] = FailedAttempt(
         head=on.head,
         epoch=on.epoch,
         error=error[:_ERROR_LENGTH_MAX],
         time_s=context.wall_s,
-        count=attempts[on.head].count + 1 if on.head in attempts else 1,
+        count=earlier.count + 1 if earlier else 1,
         boot_id=with_boot_id(context, on).boot_id,
         was_unready=bool(obstacles(context, volume, on.head)),
         had_device=on.state is AttachmentState.ATTACHED,
         was_listed=on.head in volume.standby,
+        first_s=(earlier.first_s or earlier.time_s) if earlier else None,
     )
     if on.origin == on.head and attempts[on.head].count == 1:  # it had returned to this head
         attempts = {on.head: attempts[on.head]} | attempts

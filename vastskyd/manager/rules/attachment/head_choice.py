@@ -1,15 +1,20 @@
-"""Chooses heads, wherever the user has left the choice to the cluster.
-
-The cluster does not know which volumes belong to one application, so all that leave a head stay
-together. Only shares and object stores, which depend on no other local volume, are spread.
-"""
+"""Chooses heads, wherever the user has left the choice to the cluster."""
 
 from collections import Counter
-from collections.abc import Callable, Container, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from enum import Enum, auto
 from functools import partial
-from itertools import takewhile
+from itertools import chain
 
+from vastskyd.manager.rules.attachment.companions import (
+    application_attachment,
+    awaits_mount,
+    companion_heads,
+    dependent_services,
+    has_warming_companion,
+    inseparable,
+    volumes_of_head,
+)
 from vastskyd.manager.rules.attachment.move_state import (
     ATTEMPTS_MAX,
     Move,
@@ -27,11 +32,6 @@ from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.maintenance import is_departing
 from vastskyd.model.cluster.records import Attachment, Node, Role, Volume
 from vastskyd.model.ids import ANY_HEAD, NodeId
-from vastskyd.model.times import has_passed
-
-# How long a volume that has moved attracts those that it left behind, unless their head is still
-# in maintenance.
-FOLLOW_S = 3600.0
 
 
 def tiebreaker(context: PlanningContext) -> NodeId | None:
@@ -73,17 +73,14 @@ def has_standby(context: PlanningContext, volume: Volume) -> bool:
 
 def next_standby(context: PlanningContext, volume: Volume) -> NodeId | None:
     """Returns the head to which the volume would fail over now, or None."""
-    failed = failed_heads(context, volume)
-    return _best_standby(context, volume, failed) or _best_standby(context, volume, ())
+    is_untried = _trial_check(context, volume, Vacancy.LOST)
+    return _best_standby(context, volume, is_untried) or _best_standby(context, volume, bool)
 
 
 def _best_standby(
-    context: PlanningContext, volume: Volume, excluded: Container[NodeId]
+    context: PlanningContext, volume: Volume, is_permitted: Callable[[NodeId], bool]
 ) -> NodeId | None:
     """Prefers heads without known obstacles. A check can be wrong, so the others are tried too."""
-
-    def is_permitted(head: NodeId) -> bool:
-        return head not in excluded
 
     def is_ready(head: NodeId) -> bool:
         return is_permitted(head) and _is_ready(context, volume, head)
@@ -91,23 +88,12 @@ def _best_standby(
     def suits_companions(head: NodeId) -> bool:
         return is_ready(head) and all(_is_ready(context, each, head) for each in services)
 
-    services = _companion_services(context, volume)
+    services = dependent_services(context, volume)
     for suits in (suits_companions, is_ready, is_permitted):
         heads = _options(context, volume, context.records.nodes, suits)
         if ranked := best_first(context, volume, heads):
             return ranked[0]
     return None
-
-
-def _companion_services(context: PlanningContext, volume: Volume) -> list[Volume]:
-    """Returns the volumes with the same named standby heads whose units may need this one."""
-    on = _application_attachment(volume)
-    if on is None or len(volume.standby) < 2 or (volume.serving and volume.serving.units):
-        return []
-    if on.head not in context.companion_services:
-        volumes = (each for each, _ in _companions(context, on.head))
-        context.companion_services[on.head] = [v for v in volumes if v.serving and v.serving.units]
-    return [each for each in context.companion_services[on.head] if each.standby == volume.standby]
 
 
 def _is_ready(context: PlanningContext, volume: Volume, head: NodeId) -> bool:
@@ -132,26 +118,46 @@ def destination(context: PlanningContext, volume: Volume, why: Vacancy) -> NodeI
     move = move_of(volume) or Move(on.head, on.head, MovePhase.ARRIVING, planned=False)
     if on.then and _keeps_target(context, volume, on, why):
         return on.then
-    excluded = failed = failed_heads(context, volume)
-    if why is Vacancy.CUT_OFF:
-        nodes = context.records.nodes
-        excluded = failed + [each for each in nodes if not has_client_link(context, volume, each)]
+    is_untried = _trial_check(context, volume, why)
     source = move.source if _may_return(context, volume, move, why) else None
-    untried_source = None if source in excluded else source
+    untried_source = source if source and is_untried(source) else None
     is_requested = move.planned and source is not None and can_take_over(context, volume, source)
     if why is Vacancy.UNUSABLE:
-        has_link = has_client_link(context, volume, move.source) is not False
-        return untried_source if move.planned and has_link else None
+        return untried_source if move.planned else None
     if is_requested and (untried_source or why is Vacancy.FAILED):
         return untried_source or _resting_head(context, volume, on)
-    standby = _best_standby(context, volume, excluded) if len(failed) < ATTEMPTS_MAX else None
+    if why in (Vacancy.FAILED, Vacancy.CUT_OFF) and inseparable(context, volume):
+        return None
+    may_try = len(failed_heads(context, volume)) < ATTEMPTS_MAX
+    standby = _best_standby(context, volume, is_untried) if may_try else None
     if why is Vacancy.LOST:
         standby = standby or _departing_user(context, volume)
-    if standby or untried_source or why is Vacancy.CUT_OFF:
+    if why is Vacancy.FAILED and not standby:
+        standby = _warming_head(context, volume, on)
+    if standby or untried_source:
         return standby or untried_source
-    if why is Vacancy.FAILED:
+    if why in (Vacancy.FAILED, Vacancy.CUT_OFF):
         return _resting_head(context, volume, on)
     return next_standby(context, volume) or source
+
+
+def _trial_check(
+    context: PlanningContext, volume: Volume, why: Vacancy
+) -> Callable[[NodeId], bool]:
+    """Returns a function that tells whether a head is worth a trial. For a move whose only purpose
+    is a link to the clients, that link must be known."""
+    failed = failed_heads(context, volume)
+    refused = (False, None) if why is Vacancy.CUT_OFF else (False,)
+    return lambda head: head not in failed and has_client_link(context, volume, head) not in refused
+
+
+def _warming_head(context: PlanningContext, volume: Volume, on: Attachment) -> NodeId | None:
+    """Returns the head of a companion that has just started, if it can have the volume again."""
+    heads = (each.head for each in on.history.attempts if each.count == 1 and each.head != on.head)
+    usable = (
+        h for h in heads if can_take_over(context, volume, h) and _is_ready(context, volume, h)
+    )
+    return next((head for head in usable if has_warming_companion(context, volume, head)), None)
 
 
 def _keeps_target(context: PlanningContext, volume: Volume, on: Attachment, why: Vacancy) -> bool:
@@ -198,10 +204,36 @@ def _may_return(context: PlanningContext, volume: Volume, move: Move, why: Vacan
 
 
 def _resting_head(context: PlanningContext, volume: Volume, on: Attachment) -> NodeId | None:
-    """When all heads have failed, the first keeps trying, as it would without standby heads."""
-    earlier = takewhile(lambda each: each.head != on.head, on.history.attempts)
-    heads = (each.head for each in earlier if each.head in volume.standby or not each.was_listed)
-    return next((head for head in heads if can_take_over(context, volume, head)), None)
+    """Returns the head that keeps trying when all have failed: that of the volume's companions,
+    or else the first, as without standby heads. None stands for the volume's own."""
+
+    def is_usable(head: NodeId) -> bool:
+        is_able = head == on.head or can_take_over(context, volume, head)
+        return is_able and has_client_link(context, volume, head) is not False
+
+    listed = (
+        a for a in on.history.attempts if a.head in (on.head, *volume.standby) or not a.was_listed
+    )
+    heads = list(filter(is_usable, (each.head for each in listed)))
+    preferred = companion_heads(context, volume, heads)
+    ready = (head for head in preferred if _is_ready(context, volume, head))
+    head = next(chain(ready, heads), on.head)
+    return None if head == on.head else head
+
+
+def awaits_companions(context: PlanningContext, volume: Volume) -> bool:
+    """Returns whether it is too early to count the failure of the volume's units. Beside a
+    companion that has just started, they try other standby heads, but undo no maintenance."""
+    if awaits_mount(context, volume):
+        return True
+    source = context.records.nodes.get(volume.moved_from) if volume.moved_from else None
+    if not (source and source.maintenance and volume.attachment):
+        return False
+    return (
+        has_warming_companion(context, volume, volume.attachment.head)
+        and _is_ready(context, volume, volume.attachment.head)
+        and not _best_standby(context, volume, _trial_check(context, volume, Vacancy.FAILED))
+    )
 
 
 def _departing_user(context: PlanningContext, volume: Volume) -> NodeId | None:
@@ -223,7 +255,7 @@ def successors(context: PlanningContext, volume: Volume, first: NodeId | None) -
 
 def best_first(context: PlanningContext, volume: Volume, heads: Iterable[NodeId]) -> list[NodeId]:
     """Sorts heads that are equally acceptable to the volume's user."""
-    found, on = list(heads), _application_attachment(volume)
+    found, on = list(heads), application_attachment(volume)
     if len(found) < 2:
         return found
     if on is None:
@@ -232,11 +264,6 @@ def best_first(context: PlanningContext, volume: Volume, heads: Iterable[NodeId]
         context.successor_ranks[on.head] = _successor_ranks(context, on.head)
     ranks = context.successor_ranks[on.head]
     return sorted(found, key=lambda head: ranks.get(head, len(ranks)))
-
-
-def _application_attachment(volume: Volume) -> Attachment | None:
-    is_independent = volume.serving and (volume.serving.share or volume.serving.store)
-    return None if is_independent else volume.user_attachment()
 
 
 def _options(
@@ -269,7 +296,7 @@ def _successor_ranks(context: PlanningContext, old: NodeId) -> dict[NodeId, int]
     plans = ((node.id, node.maintenance) for node in context.records.nodes.values())
     replaced = {node for node, plan in plans if plan and plan.replacing}
     votes = Counter[NodeId]()
-    for volume, on in _companions(context, old):
+    for volume, on in volumes_of_head(context, old):
         target = volume.move_to or on.then or on.head
         if target != old and can_take_over(context, volume, target):
             votes[target] += 1
@@ -280,31 +307,3 @@ def _successor_ranks(context: PlanningContext, old: NodeId) -> dict[NodeId, int]
             votes.update(head for head in nodes if can_take_over(context, volume, head))
     ranked = sorted(dict.fromkeys((*votes, *nodes)), key=lambda head: (-votes[head], head == last))
     return {head: rank for rank, head in enumerate(ranked)}
-
-
-def moved_away(context: PlanningContext, head: NodeId) -> dict[NodeId, list[str]]:
-    """Returns the names of the volumes that the head's remaining ones would follow, by new head."""
-    found: dict[NodeId, list[str]] = {}
-    for volume, on in _companions(context, head):
-        if on.head != head and on.origin == head:
-            found.setdefault(on.head, []).append(volume.name)
-    return found
-
-
-def _attracts(context: PlanningContext, on: Attachment) -> bool:
-    if on.origin is None:
-        return False
-    origin = context.records.nodes.get(on.origin)
-    return not has_passed(FOLLOW_S, on.since_s, context.wall_s) or bool(
-        origin and origin.maintenance
-    )
-
-
-def _companions(context: PlanningContext, head: NodeId) -> list[tuple[Volume, Attachment]]:
-    """Returns the head's volumes, and those that recently shared a head with them."""
-    volumes = context.records.volumes.values()
-    attached = [(each, on) for each in volumes if (on := _application_attachment(each))]
-    moved = [(each, on) for each, on in attached if _attracts(context, on)]
-    origins = {head, *(on.origin for _, on in moved if on.head == head)}
-    away = [(each, on) for each, on in moved if on.head != head and on.origin in origins]
-    return [(each, on) for each, on in attached if on.head == head] + away

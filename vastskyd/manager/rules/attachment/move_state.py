@@ -57,6 +57,12 @@ def move_of(volume: Volume) -> Move | None:
     return None
 
 
+def source_of_move(volume: Volume) -> NodeId | None:
+    """Returns the head that the volume has left, or its own if it has run there."""
+    move, on = move_of(volume), volume.attachment
+    return move.source if move else on.head if on else None
+
+
 def keeps_head(volume: Volume) -> bool:
     """Returns whether the volume must get a head even after an attach has failed."""
     on = volume.attachment
@@ -136,16 +142,3 @@ def extended_delay_s(delay_s: float, alarms: int) -> float:
     [5, 10.0, 20.0, 40.0, 60.0, 60.0]
     """
     return max(delay_s, min(FAILOVER_DELAY_MAX_S, delay_s * 2.0**alarms))
-
-
-def failure_hint(context: PlanningContext, volume: Volume) -> str:
-    """Says which heads have failed and how to continue; empty unless the present one has."""
-    on = volume.attachment
-    if on is None or failed_attempt(on) is None or lost_legs_hint(context, volume, on):
-        return ""
-    others = [f"{each.head} ({each.error})" for each in on.history.attempts if each.head != on.head]
-    also = f"it has also failed on {', '.join(others)}. " if others else ""
-    command = f"`vastskyctl volume move {volume.name} HEAD`"
-    if volume.shared:
-        command = f"`vastskyctl volume failover {volume.name} HEAD`"
-    return f"{also}{on.head} keeps trying: remove the cause there, or run {command}"

@@ -14,7 +14,7 @@ from vastskyd.manager.rules.attachment.attach import (
     with_failure,
     with_unclean_head,
 )
-from vastskyd.manager.rules.attachment.head_choice import Vacancy, destination
+from vastskyd.manager.rules.attachment.head_choice import Vacancy, awaits_companions, destination
 from vastskyd.manager.rules.attachment.head_failures import (
     FAILURE_TIMERS,
     Failure,
@@ -22,10 +22,10 @@ from vastskyd.manager.rules.attachment.head_failures import (
     is_starting,
     lacks_device,
 )
+from vastskyd.manager.rules.attachment.move_advice import failure_hint
 from vastskyd.manager.rules.attachment.move_state import (
     extended_delay_s,
     failed_attempt,
-    failure_hint,
     false_alarms,
     has_arrived,
     keeps_head,
@@ -199,7 +199,10 @@ def _leave_failed_head(
     is_own = failure.vacancy is Vacancy.FAILED
     if not (on.is_in_transit or volume.moved_from) and not (is_own and _has_worked(volume, on)):
         return
-    if is_new := failed_attempt(on) is None:
+    is_new = failed_attempt(on) is None
+    if is_new and is_own and awaits_companions(context, volume):
+        return
+    if is_new:
         volume = with_failure(context, volume, failure.error.message)
     if is_own:
         may_leave = not _rests_with_clients(context, volume)

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator
 
 import msgspec
 
-from vastskyd.manager.rules.attachment.head_choice import moved_away
+from vastskyd.manager.rules.attachment.companions import moved_away
 from vastskyd.manager.rules.hosts.managers import managers_of
 from vastskyd.manager.rules.hosts.move_queue import awaited_moves, moves_of
 from vastskyd.manager.rules.legs.layout_changes import lacks_space_for_change

@@ -1,0 +1,184 @@
+"""Tests the moves of volumes that an application needs together, but that form no group."""
+
+import asyncio
+
+import pytest
+
+from tests.sim.cluster import SimCluster
+from tests.sim.fixtures.applications import (
+    WebSite,
+    add_mount,
+    problem_of,
+    serving_head,
+    until_served,
+)
+from tests.sim.fixtures.hosts import maintain, skip
+from tests.sim.fixtures.moves import (
+    FIRST,
+    HEADS,
+    NETWORK,
+    SECOND,
+    SOURCE,
+    STANDBY,
+    break_services,
+    heads_so_far,
+    keep_crashing,
+    must,
+    start,
+    three_hosts,
+    volumes,
+)
+from tests.sim.served import OTHER_UNIT, UNIT, kernel_of, steps_on
+from tests.sim.shapes import simulated
+from tests.tiers import long_except
+from vastskyd.manager.rules.attachment.move_state import RETRY_PAUSES_S
+from vastskyd.simulator.faults import Fault, FaultKind
+
+ALL_HEADS = f"--standby {SOURCE} {STANDBY}"
+
+
+def break_unit(cluster: SimCluster, *heads: str) -> None:
+    for head in heads:
+        kernel_of(cluster, head).broken_units.add(UNIT)
+        steps_on(cluster, head).running = False
+
+
+@pytest.mark.default_cases("two-60")
+@pytest.mark.parametrize("recovery_s", [60, 120, 240])
+@pytest.mark.parametrize("standby", [STANDBY, f"--standby {FIRST}"], ids=["two", "one"])
+@simulated(three_hosts)
+async def test_maintenance_waits_for_a_service_whose_database_recovers(
+    cluster: SimCluster, standby: str, recovery_s: float
+) -> None:
+    await WebSite(cluster, recovery_s).start(standby)
+    await cluster.do(maintain(SOURCE), recovery_s + 70)
+    await until_served(cluster, FIRST, "v", "web", within_s=1)
+
+
+@pytest.mark.long
+@simulated(three_hosts)
+async def test_maintenance_is_not_undone_for_a_remote_database(cluster: SimCluster) -> None:
+    await WebSite(cluster, 90, is_local=False).start()
+    await must(cluster, f"node maintain {SOURCE} --require-idle")
+    assert serving_head(cluster, "web") == FIRST
+
+
+@pytest.mark.parametrize("recovery_s", long_except([180, 100_000], 180))
+@simulated(three_hosts)
+async def test_service_rests_beside_its_database(cluster: SimCluster, recovery_s: float) -> None:
+    await (site := WebSite(cluster, recovery_s)).start(ALL_HEADS)
+    cluster.world.power_cut(SOURCE)
+    await asyncio.sleep(120)
+    cluster.power_on(SOURCE)
+    kernel_of(cluster, SOURCE).networks = (NETWORK,)
+    site.watch(SOURCE)
+    if recovery_s == 180:
+        await until_served(cluster, FIRST, "v", "web", within_s=150)
+        return
+    for pause_s in (0, *RETRY_PAUSES_S[:2]):
+        await skip(cluster, pause_s)
+        await asyncio.sleep(150)
+        assert cluster.owner("web") == FIRST
+
+
+@pytest.mark.long
+@simulated(three_hosts)
+async def test_unrelated_service_leaves_a_broken_head_without_delay(cluster: SimCluster) -> None:
+    await start(cluster, "service")
+    await add_mount(cluster, "web", f"--unit {OTHER_UNIT}")
+    break_unit(cluster, FIRST)
+    cluster.world.power_cut(SOURCE)
+    await until_served(cluster, SECOND, "v", within_s=60)
+    assert serving_head(cluster, "web") == FIRST
+
+
+@pytest.mark.long
+@simulated(three_hosts)
+async def test_unrelated_service_returns_from_a_failed_maintenance(cluster: SimCluster) -> None:
+    await start(cluster, "service")
+    await add_mount(cluster, "web", f"--unit {OTHER_UNIT}")
+    break_unit(cluster, FIRST, SECOND)
+    assert "Still attached there: v" in await must(cluster, f"node maintain {SOURCE}")
+    assert [serving_head(cluster, name) for name in ("v", "web")] == [SOURCE, FIRST]
+
+
+@pytest.mark.long
+@simulated(three_hosts)
+async def test_services_that_crash_everywhere_do_not_chase_each_other(cluster: SimCluster) -> None:
+    await start(cluster, "service")
+    await add_mount(cluster, "web", f"--unit {OTHER_UNIT}")
+    await must(cluster, f"volume move web {FIRST}")
+    crashes = [cluster.spawn(keep_crashing(cluster, head, every_s=25)) for head in HEADS]
+    await asyncio.sleep(700)
+    epochs = [each.epoch for each in volumes(cluster)]
+    await asyncio.sleep(400)
+    assert [each.epoch for each in volumes(cluster)] == epochs
+    for each in crashes:
+        each.cancel()
+
+
+@pytest.mark.parametrize("fault", long_except(["unit", "link"], "unit"))
+@simulated(three_hosts)
+async def test_service_stays_with_a_mount_that_it_may_need(cluster: SimCluster, fault: str) -> None:
+    await start(cluster, "service")
+    await add_mount(cluster, "files")
+    kernel = kernel_of(cluster, SOURCE)
+    if fault == "unit":
+        break_unit(cluster, SOURCE)
+    else:
+        kernel.without_carrier.add(NETWORK)
+    await asyncio.sleep(150)
+    assert "vastskyctl volume set files --follow v" in (await problem_of(cluster, "v")).hint
+    kernel.broken_units.clear()
+    kernel.without_carrier.clear()
+    await until_served(cluster, SOURCE, "v", "files", within_s=70)
+    assert await heads_so_far(cluster) == [SOURCE]
+
+
+@pytest.mark.long
+@simulated(three_hosts)
+async def test_mount_stays_with_a_service_that_may_need_it(cluster: SimCluster) -> None:
+    await start(cluster, "service")
+    await add_mount(cluster, "files")
+    kernel_of(cluster, FIRST).unservable.add(cluster.state_of("files").id)
+    cluster.world.power_cut(SOURCE)
+    await asyncio.sleep(100)
+    assert cluster.owner("files") == cluster.owner("v") == FIRST
+
+
+@pytest.mark.long
+@simulated(three_hosts)
+async def test_mount_with_other_standby_heads_holds_no_service(cluster: SimCluster) -> None:
+    await start(cluster, "service")
+    await add_mount(cluster, "files", standby=f"--standby {SECOND}")
+    break_unit(cluster, SOURCE)
+    await until_served(cluster, FIRST, "v", within_s=100)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("fault", ["services", "array"])
+@simulated(three_hosts)
+async def test_service_and_mount_both_leave_a_broken_head(cluster: SimCluster, fault: str) -> None:
+    await start(cluster, "service")
+    await add_mount(cluster, "files")
+    if fault == "services":
+        break_services(cluster, FIRST)
+    else:
+        cluster.world.plan[FIRST, "md.assemble"] = Fault(FaultKind.FAIL)
+    await must(cluster, f"node maintain {SOURCE} --require-idle")
+    await until_served(cluster, SECOND, "v", "files", within_s=1)
+
+
+@pytest.mark.parametrize("lost", long_except(["first", "while-resting"], "first"))
+@simulated(three_hosts)
+async def test_service_rests_on_a_head_with_a_link(cluster: SimCluster, lost: str) -> None:
+    await start(cluster, "service")
+    break_unit(cluster, FIRST, SECOND)
+    if lost == "while-resting":
+        break_unit(cluster, SOURCE)
+        await asyncio.sleep(200)
+    kernel_of(cluster, SOURCE).without_carrier.add(NETWORK)
+    await asyncio.sleep(150)
+    kernel_of(cluster, FIRST).broken_units.clear()
+    await until_served(cluster, FIRST, "v", within_s=70)
+    assert (await heads_so_far(cluster)).count(SOURCE) == (1 if lost == "first" else 2)

@@ -1,0 +1,168 @@
+"""Finds the volumes that belong together, for every cause of a move.
+
+An administrator declares that with `--follow`, and such a group moves as one volume (followers.py).
+Of other volumes the cluster knows only that they had the same head, so that one application may
+need several. These *companions* leave a head for the same successor. Among those with the same
+standby heads, a failure of one moves no other, and separates them only as a trial.
+
+Shares and object stores depend on no other local volume, and have no companions.
+"""
+
+from collections import Counter
+from collections.abc import Iterator
+
+from vastskyd.manager.rules.attachment.move_state import source_of_move
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.groups.members import members_of
+from vastskyd.manager.state.leg_status import volume_status
+from vastskyd.manager.state.services import mount_problem
+from vastskyd.manager.state.uses import is_ending
+from vastskyd.model.cluster.records import Attachment, Volume
+from vastskyd.model.ids import NodeId
+from vastskyd.model.times import has_passed
+
+# How long a volume that has moved attracts those that it left behind, unless their head is still
+# in maintenance.
+FOLLOW_S = 3600.0
+# How long a service that has started may yet refuse requests, as a database does in its recovery.
+WARM_UP_S = 180.0
+
+
+def application_attachment(volume: Volume) -> Attachment | None:
+    """Returns the attachment of a volume that can have companions."""
+    is_independent = volume.serving and (volume.serving.share or volume.serving.store)
+    return None if is_independent else volume.user_attachment()
+
+
+def _has_units(volume: Volume) -> bool:
+    return bool(volume.serving and volume.serving.units)
+
+
+def _is_bare_mount(volume: Volume) -> bool:
+    """Returns whether the volume is mounted for the units of another volume, as far as is known."""
+    serving = volume.serving
+    return bool(serving and serving.mount and not (serving.units or serving.address))
+
+
+def _attracts(context: PlanningContext, on: Attachment, time_s: float) -> bool:
+    if on.origin is None:
+        return False
+    origin = context.records.nodes.get(on.origin)
+    return not has_passed(FOLLOW_S, on.since_s, time_s) or bool(origin and origin.maintenance)
+
+
+# --- all that leave a head ----------------------------------------------------------------
+
+
+def volumes_of_head(context: PlanningContext, head: NodeId) -> list[tuple[Volume, Attachment]]:
+    """Returns the head's volumes, and those that recently shared a head with them."""
+    volumes = context.records.volumes.values()
+    attached = [(each, on) for each in volumes if (on := application_attachment(each))]
+    moved = [(each, on) for each, on in attached if _attracts(context, on, context.wall_s)]
+    origins = {head, *(on.origin for _, on in moved if on.head == head)}
+    away = [(each, on) for each, on in moved if on.head != head and on.origin in origins]
+    return [(each, on) for each, on in attached if on.head == head] + away
+
+
+def moved_away(context: PlanningContext, head: NodeId) -> dict[NodeId, list[str]]:
+    """Returns the names of the volumes that the head's remaining ones would follow, by new head."""
+    found: dict[NodeId, list[str]] = {}
+    for volume, on in volumes_of_head(context, head):
+        if on.head != head and on.origin == head:
+            found.setdefault(on.head, []).append(volume.name)
+    return found
+
+
+def dependent_services(context: PlanningContext, volume: Volume) -> list[Volume]:
+    """Returns the volumes with the same named standby heads whose units may need this one."""
+    on = application_attachment(volume)
+    if on is None or len(volume.standby) < 2 or _has_units(volume):
+        return []
+    if on.head not in context.companion_services:
+        volumes = (each for each, _ in volumes_of_head(context, on.head))
+        context.companion_services[on.head] = list(filter(_has_units, volumes))
+    return [each for each in context.companion_services[on.head] if each.standby == volume.standby]
+
+
+# --- the companions of a volume that fails ------------------------------------------------
+
+
+def _companions_on(context: PlanningContext, volume: Volume, head: NodeId) -> Iterator[Volume]:
+    """Yields the companions that stay on `head`. Those that have failed there do not count, or
+    volumes that fail everywhere would chase each other."""
+    own, source = application_attachment(volume), source_of_move(volume)
+    if own is None or volume.shared:
+        return
+    members = {each.id for each in members_of(context.records, volume)}
+    began_s = min((each.first_s or each.time_s for each in own.history.attempts), default=None)
+    for each in sorted(context.records.indexes.attached_on.get(head, frozenset()) - members):
+        other = context.records.volumes[each]
+        on = application_attachment(other)
+        if on is None or on.head != head or on.move_target or is_ending(on) or other.shared:
+            continue
+        if {*other.standby, source} != {*volume.standby, source} or not other.standby:
+            continue
+        if any(attempt.head == head for attempt in on.history.attempts):
+            continue
+        attracts = _attracts(context, on, max(on.since_s, began_s or context.wall_s))
+        if head == source or (on.origin == source and attracts):
+            yield other
+
+
+def _has_error(context: PlanningContext, volume: Volume) -> bool:
+    status = volume_status(context, volume)
+    return bool(mount_problem(context, volume) or (status and status.error_code))
+
+
+def _working_on(context: PlanningContext, volume: Volume, head: NodeId) -> list[Volume]:
+    return [each for each in _companions_on(context, volume, head) if not _has_error(context, each)]
+
+
+def _is_in_transit(volume: Volume) -> bool:
+    return volume.attachment is not None and volume.attachment.is_in_transit
+
+
+def inseparable(context: PlanningContext, volume: Volume) -> list[Volume]:
+    """Returns the companions from which a failure must not take the volume, even as a trial. A unit
+    starts without a mount that it does not assert, and then writes to the root file system.
+
+    The members of a group have declared what they need."""
+
+    def is_alone(each: Volume) -> bool:
+        return len(members_of(context.records, each)) == 1
+
+    on = volume.attachment
+    if not (on and is_alone(volume) and (_has_units(volume) or _is_bare_mount(volume))):
+        return []
+    is_partner = _is_bare_mount if _has_units(volume) else _has_units
+    found = filter(is_partner, _working_on(context, volume, on.head))
+    # If both fail, the mount leaves first. Otherwise each would wait for the other.
+    return [e for e in found if is_alone(e) and (_has_units(volume) or not _is_in_transit(e))]
+
+
+def awaits_mount(context: PlanningContext, volume: Volume) -> bool:
+    """Returns whether a companion that the volume's units may need has yet to be mounted."""
+    return any(map(_is_in_transit, inseparable(context, volume)))
+
+
+def has_warming_companion(context: PlanningContext, volume: Volume, head: NodeId) -> bool:
+    """Returns whether the volume's units may fail there only because a companion has just moved."""
+    found = _working_on(context, volume, head) if _has_units(volume) else ()
+    return any(_is_warming(context, each) for each in found)
+
+
+def _is_warming(context: PlanningContext, volume: Volume) -> bool:
+    on = volume.attachment
+    is_recent = on is not None and not has_passed(WARM_UP_S, on.since_s, context.wall_s)
+    return _is_in_transit(volume) or (is_recent and _has_units(volume))
+
+
+def companion_heads(context: PlanningContext, volume: Volume, heads: list[NodeId]) -> list[NodeId]:
+    """Returns those of the heads that have companions which the volume's units may need: first
+    the head that it has left, and then the others by their number of companions."""
+    found = Counter(
+        head
+        for head in (heads if _has_units(volume) else ())
+        for _ in _companions_on(context, volume, head)
+    )
+    return sorted(found, key=lambda head: (head != source_of_move(volume), -found[head]))

@@ -1,0 +1,37 @@
+"""Tells the administrator why a volume that fails stays on its head, and how to continue."""
+
+from vastskyd.manager.rules.attachment.companions import inseparable
+from vastskyd.manager.rules.attachment.move_state import failed_attempt
+from vastskyd.manager.rules.readiness import has_client_link
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.lost_legs import lost_legs_hint
+from vastskyd.manager.state.space.shortage import list_names
+from vastskyd.model.cluster.records import Volume
+
+
+def failure_hint(context: PlanningContext, volume: Volume) -> str:
+    """Says which heads have failed and how to continue; empty unless the present one has."""
+    on = volume.attachment
+    if on is None or lost_legs_hint(context, volume, on):
+        return ""
+    if failed_attempt(on) is None:
+        is_cut_off = has_client_link(context, volume, on.head) is False
+        return _companion_note(context, volume) if is_cut_off else ""
+    others = [f"{each.head} ({each.error})" for each in on.history.attempts if each.head != on.head]
+    also = f"it has also failed on {', '.join(others)}. " if others else ""
+    command = f"`vastskyctl volume move {volume.name} HEAD`"
+    if volume.shared:
+        command = f"`vastskyctl volume failover {volume.name} HEAD`"
+    advice = f"{also}{on.head} keeps trying: remove the cause there, or run {command}"
+    return "; ".join(filter(None, (advice, _companion_note(context, volume))))
+
+
+def _companion_note(context: PlanningContext, volume: Volume) -> str:
+    if not (found := inseparable(context, volume)):
+        return ""
+    has_units = volume.serving and volume.serving.units
+    main, mount = (volume, found[0]) if has_units else (found[0], volume)
+    return (
+        f"it stays with {list_names((each.name for each in found), 3)}, because one may need the"
+        f" other: after `vastskyctl volume set {mount.name} --follow {main.name}` both move"
+    )
