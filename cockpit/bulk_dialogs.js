@@ -18,9 +18,10 @@ const ngettext = cockpit.ngettext;
 const names = volumes => volumes.map(volume => volume.name);
 const countText = count => format(ngettext("$0 volume", "$0 volumes", count), number(count));
 
-/** Each action has the button's `text`, the volumes that it `appliesTo`, and `dialog(volumes)`. That
- * returns a spec for `openDialog` whose `request(values, volume)` is for one volume. If its
- * `jointRequest(values)` returns a request, that is sent instead. */
+/** Each action has the button's `text`, the volumes that it `appliesTo(volume, selected)`, and
+ * `dialog(volumes)`. That returns a spec for `openDialog` whose `request(values, volume)` is for one
+ * volume. If its `jointRequest(values)` returns a request, that is sent instead. A volume for which
+ * `comesLast(volume)` is true depends on the others, so its request cannot be checked beforehand. */
 export const BULK_ACTIONS = [
     {
         text: _("Attach"),
@@ -36,7 +37,8 @@ export const BULK_ACTIONS = [
     },
     {
         text: _("Detach"),
-        appliesTo: volume => volume.head,
+        appliesTo: (volume, selected) => volume.head &&
+            (volume.shared || !selected.some(main => main.head && main.name === volume.follows)),
         dialog: volumes => ({
             intro: () => h("p", null, _("A volume that is in use cannot be detached.")),
             request: (_values, volume) => volumeRequest(volume, "Detach"),
@@ -95,6 +97,7 @@ export const BULK_ACTIONS = [
                 intro: () => [errorNotes(volumes), h("p", null, _("Their data and snapshots are deleted permanently."))],
                 fields: () => [{ name: "confirmation", label: format(_("Type $0 to confirm"), `"${phrase}"`) }],
                 valid: ({ confirmation }) => confirmation.trim() === phrase,
+                comesLast: ({ followers }) => followers?.length > 0 && followers.every(name => names(volumes).includes(name)),
                 request: (_values, volume) => volumeRequest(volume, "Delete"),
                 command: () => ["volume", "delete", ...names(volumes)],
             };
@@ -104,10 +107,12 @@ export const BULK_ACTIONS = [
 
 /** Opens the action's dialog. Volumes on which it succeeds are removed from the set `selection`. */
 export async function openBulkDialog(action, selected, selection) {
-    const volumes = selected.filter(action.appliesTo);
-    const skipped = selected.filter(volume => !action.appliesTo(volume));
+    const volumes = selected.filter(volume => action.appliesTo(volume, selected));
+    const skipped = selected.filter(volume => !volumes.includes(volume));
     const spec = await action.dialog(volumes);
-    const requests = values => volumes.map(volume => ({ ...spec.request(values, volume), volume }));
+    const last = volumes.filter(volume => spec.comesLast?.(volume));
+    const first = volumes.filter(volume => !last.includes(volume));
+    const requests = (values, some = [...first, ...last]) => some.map(volume => ({ ...spec.request(values, volume), volume }));
     const joint = values => spec.jointRequest?.(values);
     const title = format(_("$0: $1"), action.text, countText(volumes.length));
     openDialog({
@@ -121,7 +126,7 @@ export async function openBulkDialog(action, selected, selection) {
                 format(_("Skipped, because the action does not apply: $0"), names(skipped).join(", "))),
             spec.intro?.(),
         ],
-        check: values => (spec.valid?.(values) ?? true) && (joint(values) ? dryRun(joint(values)) : checkAll(requests(values))),
+        check: values => (spec.valid?.(values) ?? true) && (joint(values) ? dryRun(joint(values)) : checkAll(requests(values, first))),
         submit: async (values, key) => {
             if (joint(values)) {
                 await execute(joint(values), key, format(_("$0 (done)"), title));

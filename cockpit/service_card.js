@@ -54,27 +54,34 @@ export function serviceCard(volume) {
             [_("Host network"), service.host_network && _("Yes")],
             [_("Gateway"), service.gateway],
             [_("Mount point"), h("code", null, service.mount_point)],
+            [_("Mount options"), service.mount_options?.join(",")],
             [_("Owner"), service.owner],
-            [_("Services"), service.units.map(each => h("div", { key: each }, each))]));
+            [_("Services"), service.units.map(each => h("div", { key: each }, each))],
+            [_("Last change undone"), service.undone && message(service.undone)]));
 }
 
+const MOUNT_OPTIONS = ["noatime", "nodiratime", "lazytime", "noexec", "usrquota", "grpquota", "prjquota"];
+
 function configure(volume) {
-    const { units = [], address = "", owner = "", host_network = false } = volume.service ?? {};
+    const { units = [], address = "", owner = "", host_network = false, mount_options = [] } = volume.service ?? {};
+    const defaultPath = `/srv/vastsky/${volume.name}`;
+    const mount_point = volume.service && volume.service.mount_point !== defaultPath ? volume.service.mount_point : "";
+    const joined = options => [...options].sort().join(",");
     const settings = values => ({
         units: splitList(values.units), no_units: units.length > 0 && splitList(values.units).length === 0,
         address: values.address.trim(), no_address: Boolean(address) && !values.address.trim(),
         owner: values.owner.trim() === owner ? null : values.owner.trim(), mkfs: values.mkfs,
         ...values.host_network === host_network ? {} : { host_network: values.host_network },
+        ...values.mount_point === mount_point ? {} : { mount_point: values.mount_point },
+        ...joined(values.mount_options) === joined(mount_options) ? {} : { mount_options: joined(values.mount_options) },
     });
     openDialog({
         title: format(_("Mounted services of volume $0"), volume.name),
         button: _("Save"),
-        values: { units: units.join(" "), address, host_network, owner, mkfs: false },
-        intro: () => h("p", null, format(
-            _("The host that the volume is attached to mounts it at $0, and then starts the services."),
-            volume.service?.mount_point || `/srv/vastsky/${volume.name}`)),
+        values: { units: units.join(" "), address, host_network, mount_point, mount_options, owner, mkfs: false },
+        intro: () => h("p", null, _("The host that the volume is attached to mounts it, and then starts the services.")),
         fields: () => [
-            {
+            !volume.follows && {
                 name: "units", label: _("Services (optional)"),
                 help: _("systemd units separated by spaces, such as my-db.service. Each host must list them in serve.units."),
             },
@@ -83,6 +90,11 @@ function configure(volume) {
                 help: _("With its prefix length, such as 192.0.2.10/24. Without the host's network, the services have only this address."),
             },
             { name: "host_network", label: _("Use the host's network, firewall and routes"), kind: "checkbox" },
+            {
+                name: "mount_point", label: _("Mount point (optional)"),
+                help: format(_("By default $0. Any other path must be listed in serve.mount_points on each host. A change restarts the services."), defaultPath),
+            },
+            { name: "mount_options", label: _("Mount options"), kind: "checkboxes", options: MOUNT_OPTIONS.map(each => [each, each]) },
             { name: "owner", label: _("Owner (optional)"), help: _("The user who owns the mount point on every host.") },
             !volume.service && { name: "mkfs", label: _("Create an ext4 file system if the volume is empty"), kind: "checkbox" },
         ],
@@ -92,10 +104,11 @@ function configure(volume) {
     });
 }
 
-const mountArguments = ({ units, no_units, address, no_address, host_network, owner, mkfs }) => [
+const mountArguments = ({ units, no_units, address, no_address, host_network, mount_point, mount_options, owner, mkfs }) => [
     repeatOption("--unit", units), no_units && "--no-units", address && ["--address", address],
     no_address && "--no-address", owner !== null && ["--owner", owner], mkfs && "--mkfs",
     host_network && "--host-network", host_network === false && "--no-host-network",
+    mount_point !== undefined && ["--mount-point", mount_point], mount_options !== undefined && ["--mount-options", mount_options],
 ].filter(Boolean).flat();
 
 function stop(volume) {

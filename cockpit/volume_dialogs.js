@@ -45,6 +45,11 @@ export const encryptField = () => ({
     help: _("Uses the cluster key, which each head must have loaded. This cannot be changed later."),
 });
 
+export const followField = text => ({
+    name: "follow", label: _("Main volume (optional)"), error: nameError(text),
+    help: _("A follower attaches, moves, fails over and is backed up with its main volume, and has its standby hosts."),
+});
+
 /** Whether the volume's host mounts it, for services or as a share. */
 export const isMounted = volume => Boolean(volume.service?.mount_point);
 
@@ -55,27 +60,31 @@ export const volumeRequest = (volume, member, signature = "", values = [], optio
 export async function create() {
     const [heads, defaults] = await Promise.all([listHeads(), defaultLayout()]);
     const valid = values => NAME.test(values.name) && parseSize(values.size) > 0;
-    const request = ({ name, size, thin, for_guest, encrypt, standby, ...layout }) => ({
+    // A follower has the host and the standby hosts of its main volume.
+    const placed = values => values.follow ? { ...values, head: "", standby: [] } : values;
+    const plainRequest = ({ name, size, thin, for_guest, encrypt, follow, standby, ...layout }) => ({
         object: ROOT, member: "CreateVolume", signature: "st", values: [name, parseSize(size)],
-        options: api.compact({ ...layoutOptions(layout), thin, for_guest, encrypt, standby }),
+        options: api.compact({ ...layoutOptions(layout), thin, for_guest, encrypt, follow, standby }),
     });
+    const request = values => plainRequest(placed(values));
     openDialog({
         title: _("Create a volume"),
         button: _("Create"),
-        values: { name: "", size: "", ...defaults, thin: false, for_guest: false, encrypt: false, head: "", standby: [] },
-        fields: ({ name, size, ...layout }) => [
+        values: { name: "", size: "", ...defaults, thin: false, for_guest: false, encrypt: false, follow: "", head: "", standby: [] },
+        fields: ({ name, size, follow, ...layout }) => [
             { name: "name", label: _("Name"), error: nameError(name), help: _("The device will be /dev/vastsky/NAME.") },
             sizeField(size),
             ...layoutFields(layout, { isNew: true }),
             thinField(),
             guestField(),
             encryptField(),
-            {
+            followField(follow),
+            !follow && {
                 name: "head", label: _("Attach to"), kind: "select",
                 options: [["", _("Not attached")], ...headOptions(heads.filter(isOnline))],
                 help: layout.head && _("Keep the console open until the volume is created."),
             },
-            heads.length > 1 && { name: "standby", label: _("Standby hosts"), kind: "checkboxes", options: standbyOptions(heads) },
+            !follow && heads.length > 1 && { name: "standby", label: _("Standby hosts"), kind: "checkboxes", options: standbyOptions(heads) },
         ],
         valid,
         request,
@@ -85,16 +94,18 @@ export async function create() {
                 await dryRun(request(values));
             return fits;
         },
-        command: ({ name, size, thin, for_guest, encrypt, head, standby, ...layout }) => [
-            "volume", "create", name || "NAME", sizeArgument(size), ...layoutArguments(layout), ...(thin ? ["--thin"] : []),
-            ...(for_guest ? ["--for-guest"] : []),
-            ...(encrypt ? ["--encrypt"] : []), ...repeatOption("--standby", standby), ...(head ? ["--attach", head] : []),
-        ],
-        onDone: ({ name, head }) => head && attachNew(name, head),
+        command: values => createCommand(placed(values)),
+        onDone: values => placed(values).head && attachNew(values.name, values.head),
         success: ({ name }) => format(_("Created volume $0"), name),
         goTo: ({ name }) => ["volumes", name],
     });
 }
+
+const createCommand = ({ name, size, thin, for_guest, encrypt, follow, head, standby, ...layout }) => [
+    "volume", "create", name || "NAME", sizeArgument(size), ...layoutArguments(layout), ...(thin ? ["--thin"] : []),
+    ...(for_guest ? ["--for-guest"] : []), ...(encrypt ? ["--encrypt"] : []), ...(follow ? ["--follow", follow] : []),
+    ...repeatOption("--standby", standby), ...(head ? ["--attach", head] : []),
+];
 
 const attachNew = (name, head) =>
     execute(volumeRequest({ id: name }, "Attach", "s", [head]), null, format(_("Attached volume $0 to $1"), name, head))
@@ -137,6 +148,9 @@ export function defaultHead(heads) {
     return (head ?? heads[0])?.id ?? "";
 }
 
+const followersNote = ({ followers }) => followers?.length > 0 &&
+    h("p", null, format(_("This includes its followers: $0."), followers.join(", ")));
+
 export async function attach(volume) {
     const heads = (await listHeads()).filter(isOnline);
     openDialog({
@@ -161,10 +175,13 @@ export function detach(volume) {
     openDialog({
         title: format(_("Detach volume $0"), volume.name),
         button: _("Detach"),
-        intro: () => h("p", null, format(isMounted(volume)
-            ? _("Stops the volume's services on $0, and unmounts it. Clients are blocked until it is attached again.")
-            : _("Removes the device from $0. Unmount it first: a volume that is in use cannot be detached."),
-            volume.users?.map(user => user.node).join(", ") || volume.head)),
+        intro: () => [
+            h("p", null, format(isMounted(volume)
+                ? _("Stops the volume's services on $0, and unmounts it. Clients are blocked until it is attached again.")
+                : _("Removes the device from $0. Unmount it first: a volume that is in use cannot be detached."),
+                volume.users?.map(user => user.node).join(", ") || volume.head)),
+            !volume.shared && followersNote(volume),
+        ],
         request: () => volumeRequest(volume, "Detach"),
         command: () => ["volume", "detach", volume.name],
         success: () => format(_("Detached volume $0"), volume.name),
@@ -182,6 +199,7 @@ export async function failOver(volume) {
         intro: () => [
             h("p", null, format(
                 _("$0 is fenced immediately. Programs that use the volume there get I/O errors."), volume.head)),
+            followersNote(volume),
             heads.length === 0 && h("p", null, _("No other host with the head role is online.")),
         ],
         fields: () => [heads.length > 0 && {

@@ -6,6 +6,7 @@ import { badge, button, card, filterTabs, hostLink, link, note, pager, time, vol
 import { withErrorReport } from "./dialog.js";
 import { h } from "./dom.js";
 import { format, number, size } from "./format.js";
+import { groupNote } from "./groups.js";
 import { attachmentState, serviceState, volumeHealth } from "./labels.js";
 import { redundancyText } from "./layouts.js";
 import { loadColumns } from "./load.js";
@@ -33,6 +34,7 @@ export const VOLUME_COLUMNS = [
             volumeLink(volume.name), volume.thin && note(" ", _("thin")), volume.initiators.length > 0 && note(" iSCSI"),
             volume.service?.kind === "share" && note(" ", _("share")),
             volume.service?.kind === "store" && note(" ", _("object store")),
+            groupNote(volume),
             volume.labels?.length > 0 && h("div", { class: "labels" }, volume.labels.map(each => h("code", { key: each }, each))),
         ],
     },
@@ -122,6 +124,6 @@ function bulkActions(selected) {
     return h("div", { class: "toolbar bulk", role: "group", "aria-label": _("Actions on selected volumes"), key: "bulk" },
         note(format(_("$0 selected"), number(selected.length))),
         BULK_ACTIONS.map(action => button(action.text, withErrorReport(() => openBulkDialog(action, selected, selection)), {
-            kind: action.dangerous ? "danger" : "", blocker: !selected.some(action.appliesTo) && blocker,
+            kind: action.dangerous ? "danger" : "", blocker: !selected.some(volume => action.appliesTo(volume, selected)) && blocker,
         })));
 }

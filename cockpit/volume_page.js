@@ -10,6 +10,7 @@ import { withErrorReport } from "./dialog.js";
 import { h } from "./dom.js";
 import { eventsCard, loadRecentEvents } from "./events_page.js";
 import { format, number, percent, size, timestamp } from "./format.js";
+import { followButton, groupProperties } from "./groups.js";
 import { performanceCard } from "./io_graphs.js";
 import * as iscsiDialogs from "./iscsi_dialogs.js";
 import { jobsCard } from "./job_list.js";
@@ -89,6 +90,7 @@ function summaryCard(volume) {
             [_("Attached to"), attachedTo(volume) || _("Not attached")],
             [_("Device"), volume.device && h("code", null, volume.device)],
             [_("Standby hosts"), volume.standby.length ? commaList(volume.standby.map(standbyLink)) : _("None (no automatic failover)")],
+            ...groupProperties(volume),
             ...spaceProperties(volume),
             [_("Protection"), volume.protected && _("Protected against deletion")],
             [_("Policies"), volume.policies?.length > 0 && volume.policies.map(policyLine)],
@@ -174,7 +176,9 @@ const cloneRequest = (volume, snapshot) => request(volume, "Clone", "s", [unused
 const anySetting = volume => ({ needs: volume.labels && { ...request(volume, "SetLabels", "asas", [[], []]), incomplete: true } });
 
 const otherActions = volume => [
-    !volume.origin && button(_("Standby hosts"), withErrorReport(() => dialogs.setStandby(volume)), anySetting(volume)),
+    !volume.origin && button(_("Standby hosts"), withErrorReport(() => dialogs.setStandby(volume)),
+        { ...anySetting(volume), blocker: volume.follows && _("A follower has the standby hosts of its main volume") }),
+    !volume.origin && followButton(volume),
     button(_("Rename"), () => dialogs.rename(volume),
         { blocker: storeBlocker(volume), needs: request(volume, "Rename", "s", [unusedName(volume)]) }),
     volume.labels && button(_("Labels"), () => dialogs.setLabels(volume), anySetting(volume)),
