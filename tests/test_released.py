@@ -31,6 +31,7 @@ from vastskyd.kernel.devicemapper import mirrors
 from vastskyd.manager.commands.dispatch import _digest
 from vastskyd.manager.state.access import unseal
 from vastskyd.manager.state.cluster_state import ClusterState, load
+from vastskyd.manager.state.groups.members import members_of
 from vastskyd.model.api.requests import AttachVolume, CreateVolume
 from vastskyd.model.cluster.maintenance import MAINTENANCE_MAX_S
 from vastskyd.model.cluster.parity import is_journal
@@ -512,6 +513,21 @@ def test_policies_survive_a_cluster_backup(tmp_path: Path) -> None:
     assert records.the_cluster().policies == (level_4.POLICY,)
     volume = records.volume("protected")
     assert (volume.protected, volume.standby, len(volume.applied)) == (True, ("n1", "any"), 4)
+
+
+@pytest.mark.long
+def test_groups_survive_in_a_cluster_backup_and_in_disk_metadata(tmp_path: Path) -> None:
+    write_directory(capture(8), state := tmp_path / "state")
+    records = backup.parse(io.BytesIO(cluster_backup(state))).state()
+    main, follower = records.volume("ledger"), records.volume("ledger-log")
+    assert main.id != main.identity == follower.follows
+    assert members_of(records, follower) == [main, follower]
+    slots = [path.read_bytes() for path in (state / "disks").iterdir()]
+    extents = [extent for slot in slots if any(slot) for extent in decode(slot)[0].extents]
+    key = records.the_cluster().sealing_key
+    own = (each for each in extents if each.volume == follower.id)
+    settings = [e.settings or unseal(key, e.volume, e.set_revision, e.sealed) for e in own]
+    assert {msgspec.to_builtins(each)["follows"] for each in settings if each} == {main.identity}
 
 
 @peer_releases

@@ -233,6 +233,20 @@ def test_leave_detaches_an_attached_volume(
     assert len(cluster.changes()) == 1
 
 
+@pytest.mark.parametrize(("main_head", "detached"), [("m1", "main"), ("", "data")])
+def test_a_follower_leaves_with_its_main_volume(
+    run: Run, cluster: FakeCluster, on: Callable[..., None], main_head: str, detached: str
+) -> None:
+    is_here(cluster)
+    cluster.volumes = (
+        msgspec.structs.replace(VOLUMES[0], follows="main"),
+        msgspec.structs.replace(VOLUMES[0], id="v9", name="main", head=main_head),
+    )
+    on(requests.DetachVolume, lambda: is_gone(cluster))
+    assert run("volume", "leave", "data", "--within", "5s").exit_code == 0
+    assert [each.volume for each in cluster.changes()] == [detached]
+
+
 def test_take_waits_until_the_host_has_joined(
     run: Run,
     cluster: FakeCluster,

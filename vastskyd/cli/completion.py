@@ -65,11 +65,6 @@ def volume_names(ctx: click.Context, param: click.Parameter, incomplete: str) ->
     return _matching((each.name for each in _volumes(incomplete)), ctx, param, incomplete)
 
 
-def main_volume_names(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
-    """Offers the volumes other than the one that is to follow."""
-    return [each for each in volume_names(ctx, param, incomplete) if each != ctx.params.get("name")]
-
-
 def snapshot_names(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
     volumes = _volumes(incomplete, with_snapshots=True)
     names = (f"{each.name}@{snapshot}" for each in volumes for snapshot in each.snapshots)

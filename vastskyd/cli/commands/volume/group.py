@@ -25,9 +25,9 @@ from vastskyd.cli.commands.volume.layout_options import Shape, layout_options
 from vastskyd.cli.completion import (
     class_names,
     head_names,
-    main_volume_names,
     node_names,
     standby_names,
+    volume_names,
 )
 from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import check_request, start_job, start_jobs
@@ -239,7 +239,7 @@ class WithSize(click.Command):
 @option("--standby", field=requests.CreateVolume.standby, multiple=True, metavar="HEAD",
         shell_complete=standby_names)  # fmt: skip
 @option("--follow", field=requests.CreateVolume.follow, metavar="VOLUME", callback=not_empty,
-        shell_complete=main_volume_names)  # fmt: skip
+        shell_complete=volume_names)  # fmt: skip
 @option("--transport", field=requests.CreateVolume.transport, type=Choice(Transport),
         default_text="the cluster's")  # fmt: skip
 @option("--cache", field=requests.CreateVolume.cache, type=Choice(CacheMode),

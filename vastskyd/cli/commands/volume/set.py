@@ -15,7 +15,7 @@ from vastskyd.cli.commands.volume.layout_options import (
     legs_option,
     note_limits,
 )
-from vastskyd.cli.completion import class_names, main_volume_names, standby_names
+from vastskyd.cli.completion import class_names, standby_names, volume_names
 from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import change_now, start_job
 from vastskyd.cli.options import DURATION, Choice, RequestOptions, job_options, not_empty, option
@@ -38,7 +38,7 @@ from vastskyd.model.cluster.records import COPIES_MAX, CacheMode, Layout, Transp
         shell_complete=standby_names)  # fmt: skip
 @option("--no-standby", is_flag=True, help="Remove all standby heads, disabling failover.")
 @option("--follow", field=requests.SetFollow.main, metavar="VOLUME", callback=not_empty,
-        shell_complete=main_volume_names)  # fmt: skip
+        shell_complete=volume_names)  # fmt: skip
 @option("--no-follow", is_flag=True, help="Make the volume independent of its main volume.")
 @option("--transport", field=requests.SetVolumeTransport.transport, type=Choice(Transport))
 @option("--cache", field=requests.SetVolumeCache.cache, type=Choice(CacheMode))

@@ -17,7 +17,7 @@ from vastskyd.manager.state.groups.members import (
 )
 from vastskyd.model.api import requests as r
 from vastskyd.model.cluster.records import Volume
-from vastskyd.model.errors import BusyError, ConflictError
+from vastskyd.model.errors import ConflictError
 
 
 def after_request(context: PlanningContext, _request: r.ChangeRequest) -> None:
@@ -57,7 +57,7 @@ def _check_changed_follower(records: ClusterState, old: Volume, new: Volume) -> 
             hint=f"give them to the main volume, or run {leave_command(old)} first",
         )
     if main and _units(main) and destination_of(main) and (path := _lost_mount_point(old, new)):
-        raise BusyError(
+        raise ConflictError(
             f"{', '.join(_units(main))} expects volume {old.name} at {path}",
             hint=detach_hint(old, main),
         )

@@ -93,7 +93,7 @@ def _shape_error(records: ClusterState, follower: Volume, main: Volume) -> Confl
     if sum(each.id != follower.id for each in followers_of(records, main)) >= FOLLOWERS_MAX:
         return ConflictError(
             f"volume {main.name} has {FOLLOWERS_MAX} followers, which is the limit",
-            hint="use fewer and larger volumes: `vastskyctl volume grow` enlarges one online",
+            hint="use fewer and larger volumes; `vastskyctl volume grow NAME SIZE` enlarges one",
         )
     return None
 
