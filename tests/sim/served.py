@@ -13,6 +13,7 @@ from vastskyd.simulator.faults import Fault
 from vastskyd.simulator.kernel.blocks import KernelState, ServedSteps
 from vastskyd.simulator.world import PLAIN_HARDWARE
 
+N1, N2 = NodeId("n1"), NodeId("n2")
 ADDRESS = "192.0.2.10/24"
 UNIT, OTHER_UNIT = "db.service", "web@main.service"
 WITH_UNITS = replace(TUNING, allowed_units=(UNIT, OTHER_UNIT))
@@ -50,6 +51,12 @@ def served_on(cluster: SimCluster, head: str, name: str = "v") -> ServedVolume |
 
 def steps_on(cluster: SimCluster, head: str, name: str = "v") -> ServedSteps:
     return kernel_of(cluster, head).steps.get(cluster.state_of(name).id, ServedSteps())
+
+
+def break_unit(cluster: SimCluster, head: str = "n2") -> None:
+    """Ends the unit of `v`, and makes its starts fail."""
+    kernel_of(cluster, head).broken_units.add(UNIT)
+    steps_on(cluster, head).running = False
 
 
 async def service(cluster: SimCluster, name: str = "v") -> views.ServiceView:

@@ -12,6 +12,8 @@ import pytest
 
 from tests.sim.cluster import SimCluster
 from tests.sim.served import (
+    N1,
+    N2,
     OTHER_UNIT,
     UNIT,
     hosts,
@@ -28,10 +30,9 @@ from vastskyd.head.volume_services import POLL_S
 from vastskyd.manager.derived import desired_state
 from vastskyd.model.api import requests
 from vastskyd.model.device_names import volume_dm_name
-from vastskyd.model.ids import NodeId
+from vastskyd.model.errors import ConflictError
 from vastskyd.model.units import MIB
 
-N1, N2 = NodeId("n1"), NodeId("n2")
 FOLLOWERS = ("wal", "raw")
 STOP_S = 10.0
 
@@ -227,3 +228,23 @@ async def test_the_units_wait_for_the_address_of_a_follower(cluster: SimCluster)
     await cluster.until("the unit starts", 30, lambda: runs(cluster))
     assert steps_on(cluster, "n2", "wal").running
     assert served_on(cluster, "n2", "wal").serving.ip == "192.0.2.11"
+
+
+@simulated(hosts)
+async def test_the_address_of_a_follower_needs_the_network_of_the_host(cluster: SimCluster) -> None:
+    def refused(name: str):
+        return pytest.raises(ConflictError, match=f"volume {name} needs --host-network")
+
+    await cluster.create()
+    await cluster.create("wal")
+    await serve(cluster, address="192.0.2.10/24")
+    await serve(cluster, "wal", address="192.0.2.11/24", host_network=True)
+    with refused("v"):
+        await follow(cluster, "wal")
+    await serve(cluster, host_network=True)
+    await follow(cluster, "wal")
+    for name in ("v", "wal"):
+        with refused(name):
+            await serve(cluster, name, host_network=False)
+    await serve(cluster, "wal", no_address=True)
+    await serve(cluster, host_network=False)

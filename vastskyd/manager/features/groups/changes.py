@@ -1,5 +1,6 @@
 """Checks what a request has changed in the members of a group, and passes standby heads on."""
 
+from vastskyd.manager.features.groups.addresses import check_addresses
 from vastskyd.manager.features.groups.guards import detach_hint
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.context import PlanningContext
@@ -32,6 +33,7 @@ def after_request(context: PlanningContext, _request: r.ChangeRequest) -> None:
             if old.repository == new.repository:
                 _check_changed_member(old, new, followers[0], "has followers")
             copy_standby_heads(records, new)
+        check_addresses(records, old, new)
 
 
 def _check_changed_member(old: Volume, new: Volume, follower: Volume, role: str) -> None:
