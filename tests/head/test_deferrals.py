@@ -12,7 +12,8 @@ from vastskyd.head.batch import Batch
 from vastskyd.head.deferrals import DEFERRAL_MAX_S, Deferrals
 from vastskyd.head.planning.assembly import Plan
 from vastskyd.head.planning.observed import ObservedDevices
-from vastskyd.model.ids import VolumeId
+from vastskyd.model.device_names import CloneExtentName
+from vastskyd.model.ids import ExtentId, VolumeId
 from vastskyd.model.state.desired_state import VolumeSpec
 from vastskyd.ports.device_changes import DeviceChanges
 
@@ -96,3 +97,19 @@ async def test_the_events_of_a_deferred_volume_wait_unless_it_is_marked() -> Non
     assert await taken() == set()
     changes.deferred = []
     assert await taken() == {leg, VOLUME}
+
+
+@pytest.mark.parametrize("is_on_this_head", [True, False])
+async def test_a_volume_that_is_related_to_another_is_not_deferred(is_on_this_head: bool) -> None:
+    """The unused volume is a clone, and reads its extent from a source that may be in use."""
+    source, extent = VolumeId("5" * 24), ExtentId("e" * 24)
+    events = {CloneExtentName(source, extent, 1).dm_uuid(): 1}
+    kernel = Mock(device_events=AsyncMock(side_effect=lambda: dict(events)))
+    changes = DeviceChanges(kernel, Mock(monotonic_s=lambda: 0.0))
+    assert await changes.take() is None
+    changes.finish()
+    changes.relate(VOLUME, extent)
+    changes.deferred = [VOLUME]
+    changes.volumes = {VOLUME, source} if is_on_this_head else {VOLUME}
+    events[f"LEG-{source}"] = 1
+    assert (source in await changes.take()) is is_on_this_head

@@ -9,9 +9,12 @@ from tests.sim.cluster import POLICY, SimCluster
 from tests.sim.fixtures.recovery import RECORDED_S, lose, recover
 from tests.sim.fixtures.releases import run_older
 from tests.sim.served import (
+    N1,
+    N2,
     OTHER_UNIT,
     UNIT,
     WITH_UNITS,
+    break_unit,
     hosts,
     kernel_of,
     mounted,
@@ -26,11 +29,9 @@ from tests.sim.shapes import simulate, simulated
 from vastskyd.head.standby_checks import MOUNT_POINTS_AGAIN_S
 from vastskyd.model.api import requests
 from vastskyd.model.errors import ConflictError, InvalidError
-from vastskyd.model.ids import NodeId
 from vastskyd.model.state.needs import MountPointFault, MountPointState
 from vastskyd.model.units import MIB
 
-N1, N2 = NodeId("n1"), NodeId("n2")
 DEFAULT, MYSQL, WWW, HTML = "/srv/vastsky/v", "/var/lib/mysql", "/var/www", "/var/www/html"
 WITH_PATHS = replace(WITH_UNITS, allowed_mount_points=(MYSQL, WWW, HTML))
 LINK = MountPointState(path=WWW, fault=MountPointFault.LINK, at=WWW)
@@ -136,8 +137,7 @@ async def test_a_later_failure_does_not_undo_the_change(cluster: SimCluster) -> 
     await mounted(cluster)
     await serve(cluster, mount_point=MYSQL)
     await until_state(cluster, "serving")
-    kernel_of(cluster, "n2").broken_units.add(UNIT)
-    steps_on(cluster, "n2").running = False
+    break_unit(cluster)
     assert (await until_state(cluster, "failed")).mount_point == MYSQL
 
 

@@ -11,8 +11,11 @@ from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.fault_plans import ScriptedFaults
 from tests.sim.served import (
     ADDRESS,
+    N1,
+    N2,
     OTHER_UNIT,
     UNIT,
+    break_unit,
     hosts,
     kernel_of,
     mounted,
@@ -38,8 +41,6 @@ from vastskyd.ports.devicemapper import DmDevice
 from vastskyd.ports.host import Clock, Kernel
 from vastskyd.simulator.faults import Fault, FaultKind
 from vastskyd.simulator.kernel.blocks import Bio, IoError, Op
-
-N1, N2 = NodeId("n1"), NodeId("n2")
 
 
 async def client_write(cluster: SimCluster, head: str, grain: int, value: int) -> str:
@@ -197,8 +198,7 @@ async def test_a_failed_unit_is_a_problem_and_is_retried_less_and_less_often(
     await mounted(cluster)
     calls = cluster.world.plan
     calls.seen.clear()
-    kernel_of(cluster, "n2").broken_units.add(UNIT)
-    steps_on(cluster, "n2").running = False
+    break_unit(cluster)
     assert (await until_state(cluster, "failed", within_s=POLL_S + 1)).problem
     await asyncio.sleep(300)
     message = (await problem_kinds(cluster))["service-failed"]

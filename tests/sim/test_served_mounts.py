@@ -9,6 +9,8 @@ from tests.sim.fixtures.releases import run_older
 from tests.sim.fixtures.services import IQN
 from tests.sim.served import (
     ADDRESS,
+    N1,
+    N2,
     OTHER_UNIT,
     UNIT,
     WITH_UNITS,
@@ -26,11 +28,9 @@ from vastskyd.head.volume_services import POLL_S
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.serving import Mount, Serving, Share, ShareUser
 from vastskyd.model.errors import ConflictError, InvalidError
-from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB, TIB
 from vastskyd.simulator.faults import Fault, FaultKind
 
-N1, N2 = NodeId("n1"), NodeId("n2")
 OTHER_ADDRESS = "192.0.2.11/24"
 CREATED = Mount(created=True)
 

@@ -65,6 +65,13 @@ MUTANTS = (
         _DEFERRED + "only_an_unused_volume_is_deferred",
     ),
     mutant(
+        "deferred-with-related",
+        "a head defers a volume in use together with its unused clone or compaction",
+        "vastskyd/ports/device_changes.py",
+        ("not any(key in self.volumes for key in related - {volume})", "True"),
+        _DEFERRED + "a_volume_that_is_related_to_another_is_not_deferred",
+    ),
+    mutant(
         "deferred-for-ever",
         "a head defers a volume for as long as its batch hangs",
         _DEFERRALS,
