@@ -9,6 +9,10 @@ _SLOW = "tests/sim/test_slow_services.py::test_"
 _POLLED = "vastskyd/transports/served/polled_units.py"
 _POLLS = "tests/transports/served/test_polled_units.py::test_only_our_idle_units_are_remembered"
 _TESTS = "tests/sim/test_moves.py::test_"
+_CHOICE = "vastskyd/manager/rules/attachment/head_choice.py"
+_STATES = "vastskyd/manager/rules/attachment/states.py"
+_COMPANIONS = "tests/sim/test_move_companions.py::test_"
+_GROUPS = "tests/sim/test_move_groups.py::test_"
 _MATRIX = "tests/sim/test_move_matrix.py::test_move_ends_with_a_running_service"
 
 MUTANTS = (
@@ -44,7 +48,7 @@ MUTANTS = (
         "move-disturbs-repair",
         "a volume leaves the head on which an administrator repairs its service",
         _RULE,
-        (" and _has_worked(volume, on)", ""),
+        (" and _has_worked(context, volume)", ""),
         f"{_TESTS}volume_stays_where_it_is_being_repaired[attach]",
     ),
     mutant(
@@ -60,6 +64,55 @@ MUTANTS = (
         _STATE,
         (" and status.report.boot_id == silence.boot_id", ""),
         f"{_TESTS}real_crashes_do_not_delay_the_next_failover",
+    ),
+    mutant(
+        "move-leaves-second-mount",
+        "a failing service leaves a mount that it may need",
+        _CHOICE,
+        (" and inseparable(context, volume):", " and False:"),
+        f"{_COMPANIONS}service_stays_with_a_mount_that_it_may_need[unit]",
+    ),
+    mutant(
+        "move-rests-apart",
+        "a service rests on another head than its database",
+        _CHOICE,
+        ("chain(ready, heads)", "iter(heads)"),
+        f"{_COMPANIONS}service_rests_beside_its_database[180]",
+    ),
+    mutant(
+        "move-returns-without-link",
+        "a service returns to the head that has no link to its clients",
+        _CHOICE,
+        ("if why is Vacancy.CUT_OFF else (False,)", "if why is Vacancy.CUT_OFF else ()"),
+        f"{_COMPANIONS}service_rests_on_a_head_with_a_link[first]",
+    ),
+    mutant(
+        "group-leaves-follower-unfenced",
+        "a fenced head keeps the followers",
+        "vastskyd/manager/rules/attachment/attach.py",
+        ("        _fence_followers(context, volume, old.head, head)\n", ""),
+        f"{_GROUPS}followers_are_fenced_in_the_same_commit",
+    ),
+    mutant(
+        "group-leaves-busy-follower",
+        "a main volume moves on although a follower is in use",
+        _STATES,
+        (" and release_followers(context, volume, attachment)", ""),
+        f"{_GROUPS}follower_in_use_keeps_the_group[move-wal]",
+    ),
+    mutant(
+        "group-ignores-follower-fault",
+        "a main volume at rest does not notice that its follower fails",
+        "vastskyd/manager/state/groups/heads.py",
+        ("in (main_of(records, v), v) if", "in (v,) if"),
+        f"{_GROUPS}main_volume_at_rest_leaves_for_its_follower[mount]",
+    ),
+    mutant(
+        "group-attach-ends-early",
+        "an attach succeeds before the followers have their devices",
+        _STATES,
+        ("(follower := awaited_follower(context.records, volume)) is None", "True"),
+        f"{_GROUPS}group_is_attached_moved_and_detached_as_a_whole",
     ),
     mutant(
         "service-change-waits-for-hung-unit",

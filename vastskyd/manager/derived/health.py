@@ -4,7 +4,7 @@ from enum import StrEnum
 
 from vastskyd.manager.derived.fault_tolerance import needed_legs
 from vastskyd.manager.rules.attachment import detached_repair
-from vastskyd.manager.rules.attachment.move_state import move_of
+from vastskyd.manager.rules.attachment.move_state import failed_attempt, late_follower, move_of
 from vastskyd.manager.rules.attachment.unreadable_sources import suspension_note
 from vastskyd.manager.rules.hosts.disk_health import disk_warnings
 from vastskyd.manager.rules.legs.bad_sectors import mirror_obstacle
@@ -163,6 +163,9 @@ def _unfinished_move(context: PlanningContext, volume: Volume) -> str:
     move, status = move_of(volume), volume_status(context, volume)
     if move is None:
         return ""
+    if on.state is AttachmentState.ATTACHED and (late := late_follower(context, volume)):
+        is_error = failed_attempt(on) or mount_problem(context, late)  # see volume_errors.py
+        return "" if is_error else f"it is not served on {on.head} yet: it waits for {late.name}"
     if on.state is AttachmentState.ATTACHED:
         report = service_report(context, volume)
         if volume.serving is None or (report and (report.ready or mount_problem(context, volume))):

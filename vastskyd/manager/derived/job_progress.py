@@ -11,6 +11,7 @@ import msgspec
 from vastskyd.manager.derived.uses import shared_job_progress
 from vastskyd.manager.rules.attachment.attach import is_interrupted
 from vastskyd.manager.rules.attachment.fencing import fenced_legs
+from vastskyd.manager.rules.attachment.move_state import late_follower
 from vastskyd.manager.rules.attachment.states import awaited_source
 from vastskyd.manager.rules.hosts.maintenance import awaited_return
 from vastskyd.manager.rules.hosts.switch_off import legs_of, obstacles
@@ -300,6 +301,8 @@ def attachment_progress(context: PlanningContext, job: Job, volume: Volume) -> P
     if on and job.kind is JobKind.ATTACH and not on.mending:
         if on.then:
             return 0, waiting_for_head(context, volume, f"detach volume {volume.name}")
+        if on.state is AttachmentState.ATTACHED and (late := late_follower(context, volume)):
+            return 0, waiting_for_head(context, volume, Obstacle(f"start volume {late.name}"))
         if on.is_in_transit and volume.serving and on.state is AttachmentState.ATTACHED:
             unit = pending_unit(context, volume)
             action = "start the volume's services" + (f" ({unit} is starting)" if unit else "")

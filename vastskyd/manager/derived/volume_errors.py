@@ -3,13 +3,16 @@
 from collections.abc import Iterator
 from itertools import islice
 
+from msgspec.structs import replace
+
 from vastskyd.manager.derived.blocking_sectors import blocking_sectors
 from vastskyd.manager.derived.health import Health, Healths, volume_health
-from vastskyd.manager.rules.attachment.move_advice import failure_hint
+from vastskyd.manager.rules.attachment.move_advice import failure_hint, follower_fault
 from vastskyd.manager.rules.legs.bad_sectors import lost_hint, lost_note
 from vastskyd.manager.rules.legs.scrub import undecided
 from vastskyd.manager.rules.pools.unreadable_clones import copy_error
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.groups.members import members_of
 from vastskyd.manager.state.services import mount_problem
 from vastskyd.manager.state.split_brains import second_volumes, split_brain, split_brain_hint
 from vastskyd.model.api.problems import ProblemKind
@@ -27,9 +30,7 @@ def _error(volume: Volume, kind: ProblemKind, message: str, hint: str = "") -> P
 def volume_errors(context: PlanningContext, volume: Volume) -> Iterator[Problem]:
     """Yields the errors. Both sides have that of a split brain, whose subject is the second."""
     records = context.records
-    if volume.attachment is not None and (failure := mount_problem(context, volume)):
-        message = f"volume {volume.name} is not served on {volume.attachment.head}: {failure}"
-        yield _error(volume, ProblemKind.SERVICE_FAILED, message, failure_hint(context, volume))
+    yield from _service_errors(context, volume)
     for other in second_volumes(records, volume):
         hint = split_brain_hint(records, other)
         yield _error(other, ProblemKind.SPLIT_BRAIN, split_brain(records, other), hint)
@@ -41,6 +42,21 @@ def volume_errors(context: PlanningContext, volume: Volume) -> Iterator[Problem]
         yield _error(volume, ProblemKind.DATA_LOST, error.message, error.hint)
     if difference := undecided(volume):
         yield _error(volume, ProblemKind.COPIES_DIFFER, f"volume {volume.name}: {difference}")
+
+
+def _service_errors(context: PlanningContext, volume: Volume) -> Iterator[Problem]:
+    """The errors of a group have one cause, so that they share their notifications."""
+    if volume.attachment is None:
+        return
+    if failure := follower_fault(context, volume):
+        message = f"volume {volume.name} does not run on {volume.attachment.head}: {failure}"
+    elif failure := mount_problem(context, volume):
+        message = f"volume {volume.name} is not served on {volume.attachment.head}: {failure}"
+    else:
+        return
+    main, *followers = members_of(context.records, volume)
+    error = _error(volume, ProblemKind.SERVICE_FAILED, message, failure_hint(context, volume))
+    yield replace(error, cause=main.id) if followers else error
 
 
 def assess(context: PlanningContext, volume: Volume) -> tuple[Health, str, tuple[Problem, ...]]:

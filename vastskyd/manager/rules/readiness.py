@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.groups.heads import with_followers
 from vastskyd.manager.state.node_status import NodeStatus
 from vastskyd.manager.state.services import mount_problem
 from vastskyd.manager.state.support import TRANSPORT_HINTS, allow_hint, install_hint
@@ -58,9 +59,21 @@ def obstacles(context: PlanningContext, volume: Volume, head: NodeId) -> tuple[H
     return tuple(each for check in checks for each in check(context, volume, head))
 
 
+def group_obstacles(context: PlanningContext, volume: Volume, head: NodeId) -> list[HeadObstacle]:
+    """Returns the obstacles of the volume and of its followers."""
+    members = with_followers(context.records, volume)
+    return [each for member in members for each in obstacles(context, member, head)]
+
+
 def has_client_link(context: PlanningContext, volume: Volume, head: NodeId) -> bool | None:
-    """Returns whether the head has an interface with a carrier for the volume's floating address.
-    Returns None if that is unknown, or if the volume has no address."""
+    """Returns whether the head has interfaces with a carrier for the floating addresses of the
+    volume and its followers. Returns None if that is unknown, or if they have no address."""
+    links = (_has_link(context, each, head) for each in with_followers(context.records, volume))
+    known = [each for each in links if each is not None]
+    return all(known) if known else None
+
+
+def _has_link(context: PlanningContext, volume: Volume, head: NodeId) -> bool | None:
     linked = readiness_of(context.node_status[head]).linked
     if linked is None or volume.serving is None or not volume.serving.address:
         return None
@@ -150,7 +163,7 @@ def _of_services(context: PlanningContext, volume: Volume, head: NodeId) -> Iter
 
 def _of_link(context: PlanningContext, volume: Volume, head: NodeId) -> Iterator[HeadObstacle]:
     status, serving = context.node_status[head], volume.serving
-    has_link, lacks_network = has_client_link(context, volume, head), status.lacks_network(serving)
+    has_link, lacks_network = _has_link(context, volume, head), status.lacks_network(serving)
     if serving is None or has_link or (has_link is None and not lacks_network):
         return
     network = serving.network

@@ -9,6 +9,7 @@ from vastskyd.manager.state.caches import wants_cache
 from vastskyd.manager.state.clones import has_clones
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import first_report_left_s
+from vastskyd.manager.state.groups.heads import is_apart
 from vastskyd.manager.state.node_status import is_in_full_use
 from vastskyd.manager.state.pools import is_settled
 from vastskyd.manager.state.space.disk_classes import is_outside_class
@@ -103,6 +104,7 @@ class RestJudge:
             or ((volume.lacks_blocks or volume.holders) and volume.attachment is not None)
             or volume.id in self._context.records.indexes.kept
             or (volume.split_from and split_brain(self._context.records, volume))
+            or (volume.follows and is_apart(self._context.records, volume))
             or volume.growing
             or volume.queued_bytes
             or (volume.pool is not None and volume.pool.group)

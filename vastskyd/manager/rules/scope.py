@@ -21,6 +21,7 @@ from vastskyd.manager.rules.reconcile import next_deadline_s
 from vastskyd.manager.rules.rest import RestJudge
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import awaited_hosts
+from vastskyd.manager.state.groups.members import members_of
 from vastskyd.manager.state.leg_status import volume_status
 from vastskyd.manager.state.node_status import NodeStatus
 from vastskyd.manager.state.pools import is_settled
@@ -148,6 +149,8 @@ def _only_waits(context: PlanningContext, volume: Volume) -> bool:
     if on is None or on.mending or on.forced or on.history.attempts or volume.shared:
         return False
     if on.state is AttachmentState.UNFENCED or (volume.serving and volume.serving.store):
+        return False
+    if len(members_of(context.records, volume)) > 1:
         return False
     if not ((head := context.node_status[on.head]).online and head.fresh):
         return False

@@ -9,6 +9,7 @@ from itertools import chain, filterfalse, islice
 from typing import TypeVar
 
 from vastskyd.manager.state.cluster_state import Change, ClusterState, Transaction
+from vastskyd.manager.state.groups.members import members_of
 from vastskyd.manager.state.node_status import NodeStatus, is_exported_as_assumed, is_in_full_use
 from vastskyd.model.changes import changed_keys
 from vastskyd.model.cluster.backups import BackupTask
@@ -300,7 +301,7 @@ class PendingVolumes:
             self.unpark_all()
         match changed:
             case Volume():
-                self.add([changed.id])
+                self.add([changed.id, *(each.id for each in members_of(records, changed))])
             case BackupTask() if changed.volume:
                 self.add([changed.volume])
             case Extent():

@@ -3,13 +3,14 @@
 import msgspec
 
 from vastskyd.manager.rules.attachment.move_state import ATTEMPTS_MAX, failed_attempt
-from vastskyd.manager.rules.readiness import obstacles
+from vastskyd.manager.rules.readiness import group_obstacles
 from vastskyd.manager.state.clones import has_readers
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import absence_limit_s
+from vastskyd.manager.state.groups.heads import with_followers
 from vastskyd.manager.state.leg_status import has_rebooted, volume_status
 from vastskyd.manager.state.services import service_report
-from vastskyd.manager.state.uses import after_fencing
+from vastskyd.manager.state.uses import after_fencing, staying_users
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import (
     HEAD_HAS_VOLUME,
@@ -40,8 +41,9 @@ def attach_on(
 ) -> Job:
     """Starts attaching the volume on `head` and returns the job.
 
-    If another head has the volume, that head is fenced, and `why` is the reason given in the event.
-    `after` is the attachment that this one continues, if that has ended or is on the same head.
+    If another head has the volume, that head is fenced, also for the volume's followers, and `why`
+    is the reason given in the event. `after` is the attachment that this one continues, if that
+    has ended or is on the same head.
     """
     old = volume.user_attachment()
     if old is not None and old.head != head:
@@ -49,9 +51,17 @@ def attach_on(
         context.fail_jobs(volume.id, ConflictError(message), JobKind.ATTACH, JobKind.DETACH)
         context.event(Severity.WARNING, "head-fenced", volume.id, message)
         after = old
+        _fence_followers(context, volume, old.head, head)
     begin_attachment(context, volume, head, forced=forced, after=after)
     # A job may have been started while another head repaired the volume.
     return context.ensure_job(JobKind.ATTACH, volume.id, volume.name)
+
+
+def _fence_followers(context: PlanningContext, main: Volume, old: NodeId, head: NodeId) -> None:
+    for each in with_followers(context.records, main)[1:]:
+        on, is_wanted = each.attachment, not each.shared or staying_users(each)
+        if on and on.head == old and not on.mending and is_wanted:
+            attach_on(context, each, head, f"together with {main.name}")
 
 
 def attach_again(context: PlanningContext, volume: Volume, head: NodeId) -> None:
@@ -236,7 +246,7 @@ def with_failure(context: PlanningContext, volume: Volume, error: str) -> Volume
         time_s=context.wall_s,
         count=earlier.count + 1 if earlier else 1,
         boot_id=with_boot_id(context, on).boot_id,
-        was_unready=bool(obstacles(context, volume, on.head)),
+        was_unready=bool(group_obstacles(context, volume, on.head)),
         had_device=on.state is AttachmentState.ATTACHED,
         was_listed=on.head in volume.standby,
         first_s=(earlier.first_s or earlier.time_s) if earlier else None,

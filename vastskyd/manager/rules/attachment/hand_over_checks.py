@@ -3,6 +3,7 @@
 from vastskyd.manager.rules.attachment.attach import is_interrupted
 from vastskyd.manager.rules.attachment.head_choice import can_take_over
 from vastskyd.manager.state.context import PlanningContext, segment_name
+from vastskyd.manager.state.groups.heads import led_followers
 from vastskyd.manager.state.leg_status import leg_statuses, reachable, required_segments
 from vastskyd.manager.state.pools import pool_report
 from vastskyd.manager.state.uses import use_on
@@ -35,7 +36,10 @@ def hand_over_obstacle(context: PlanningContext, volume: Volume, target: NodeId)
 
 
 def quorum_obstacle(context: PlanningContext, volume: Volume) -> str:
-    """Returns why no head could attach the volume again, shared or not; empty if one could."""
+    """Returns why no head could attach the volume or a follower again; empty if one could."""
+    for each in led_followers(context.records, volume):
+        if why := quorum_obstacle(context, each):
+            return f"volume {each.name}: {why}"
     for segment in required_segments(volume):
         committed = recovery_set(segment)
         need = recovery_quorum(len(committed), segment.parity, in_doubt=segment.in_doubt)

@@ -24,9 +24,10 @@ from vastskyd.manager.rules.attachment.move_state import (
     move_of,
     waits_for_legs,
 )
-from vastskyd.manager.rules.readiness import has_client_link, obstacles
+from vastskyd.manager.rules.readiness import group_obstacles, has_client_link
 from vastskyd.manager.state.absences import is_released
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.groups.heads import main_head, with_followers
 from vastskyd.manager.state.uses import staying_users
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.maintenance import is_departing
@@ -59,7 +60,8 @@ def can_take_over(context: PlanningContext, volume: Volume, head: NodeId) -> boo
 def _can_run(context: PlanningContext, volume: Volume, node: Node) -> bool:
     status = context.node_status[node.id]
     is_ready = Role.HEAD in node.roles and status.online
-    return is_ready and status.can_serve(volume, context.records.the_cluster())
+    members, cluster = with_followers(context.records, volume), context.records.the_cluster()
+    return is_ready and all(status.can_serve(each, cluster) for each in members)
 
 
 def takes_any_head(context: PlanningContext, volume: Volume) -> bool:
@@ -97,7 +99,7 @@ def _best_standby(
 
 
 def _is_ready(context: PlanningContext, volume: Volume, head: NodeId) -> bool:
-    return not obstacles(context, volume, head)
+    return not group_obstacles(context, volume, head)
 
 
 class Vacancy(Enum):
@@ -115,6 +117,8 @@ def destination(context: PlanningContext, volume: Volume, why: Vacancy) -> NodeI
     on = volume.attachment
     if on is None:
         return None
+    if head := _head_of_main(context, volume, on, why):
+        return None if head == on.head else head
     move = move_of(volume) or Move(on.head, on.head, MovePhase.ARRIVING, planned=False)
     if on.then and _keeps_target(context, volume, on, why):
         return on.then
@@ -139,6 +143,17 @@ def destination(context: PlanningContext, volume: Volume, why: Vacancy) -> NodeI
     if why in (Vacancy.FAILED, Vacancy.CUT_OFF):
         return _resting_head(context, volume, on)
     return next_standby(context, volume) or source
+
+
+def _head_of_main(
+    context: PlanningContext, volume: Volume, on: Attachment, why: Vacancy
+) -> NodeId | None:
+    """Returns the head to which a follower must go. A shared one goes there only in a failover."""
+    head = main_head(context.records, volume)
+    if head is None or why is Vacancy.RELEASED:
+        return None if volume.shared else head
+    is_usable = head != on.head and can_take_over(context, volume, head)
+    return head if is_usable and why is Vacancy.LOST else None
 
 
 def _trial_check(

@@ -4,10 +4,11 @@ from typing import NamedTuple
 
 from vastskyd.manager.rules.attachment.fencing import missing_quorum
 from vastskyd.manager.rules.attachment.head_choice import Vacancy
-from vastskyd.manager.rules.attachment.move_state import MovePhase, move_of
+from vastskyd.manager.rules.attachment.move_state import MovePhase, late_follower, move_of
 from vastskyd.manager.rules.readiness import has_client_link
 from vastskyd.manager.state.clones import source_error
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.groups.heads import head_of, led_followers
 from vastskyd.manager.state.leg_status import assembly_progress, volume_status
 from vastskyd.manager.state.lost_legs import assembly_message, lost_legs_hint
 from vastskyd.manager.state.node_status import volume_error
@@ -22,7 +23,9 @@ from vastskyd.model.errors import (
     ExistsError,
     UnreachableError,
     VastskyError,
+    from_code,
 )
+from vastskyd.model.ids import NodeId
 from vastskyd.model.state.reported_state import VolumeCondition
 
 # How long errors must repeat on a new head, and on one where the services have run.
@@ -49,7 +52,22 @@ def head_failure(context: PlanningContext, volume: Volume, on: Attachment) -> Fa
         return _fencing_failure(context, volume, on)
     if lacks_device(context, volume, on):
         return _assembly_failure(context, volume, on)
-    return _service_failure(context, volume, on)
+    followers = led_followers(context.records, volume)
+    failures = [_follower_failure(context, each, on.head) for each in followers]
+    return next(filter(None, failures), None) or _service_failure(context, volume, on)
+
+
+def _follower_failure(context: PlanningContext, volume: Volume, head: NodeId) -> Failure | None:
+    on, failure = volume.attachment, None
+    if on and head_of(volume) == head and not (on.mending or on.state is AttachmentState.DETACHING):
+        failure = head_failure(context, volume, on)
+    elif _has_stalled(context, volume, "absent"):
+        error = ConflictError(f"{on.head} has not released it" if on else "it is not attached")
+        failure = Failure(error, Vacancy.UNUSABLE)
+    if failure is None:
+        return None
+    message = f"volume {volume.name}: {failure.error.message}"
+    return Failure(from_code(failure.error.code, message, failure.error.hint), failure.vacancy)
 
 
 def lacks_device(context: PlanningContext, volume: Volume, on: Attachment) -> bool:
@@ -63,6 +81,12 @@ def lacks_device(context: PlanningContext, volume: Volume, on: Attachment) -> bo
 
 
 def is_starting(context: PlanningContext, volume: Volume) -> bool:
+    """The units of a main volume do not start while they wait for a follower."""
+    served = [each for each in led_followers(context.records, volume) if each.serving]
+    if any(is_starting(context, each) for each in served):
+        return True
+    if served and (volume.serving is None or late_follower(context, volume)):
+        return False
     report = service_report(context, volume)
     return report is None or report.starting or not (report.ready or report.problem)
 

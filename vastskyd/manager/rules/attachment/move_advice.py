@@ -1,10 +1,12 @@
 """Tells the administrator why a volume that fails stays on its head, and how to continue."""
 
 from vastskyd.manager.rules.attachment.companions import inseparable
-from vastskyd.manager.rules.attachment.move_state import failed_attempt
+from vastskyd.manager.rules.attachment.move_state import failed_attempt, late_follower
 from vastskyd.manager.rules.readiness import has_client_link
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.lost_legs import lost_legs_hint
+from vastskyd.manager.state.leg_status import is_attached, volume_status
+from vastskyd.manager.state.lost_legs import assembly_message, lost_legs_hint
+from vastskyd.manager.state.services import mount_problem
 from vastskyd.manager.state.space.shortage import list_names
 from vastskyd.model.cluster.records import Volume
 
@@ -24,6 +26,20 @@ def failure_hint(context: PlanningContext, volume: Volume) -> str:
         command = f"`vastskyctl volume failover {volume.name} HEAD`"
     advice = f"{also}{on.head} keeps trying: remove the cause there, or run {command}"
     return "; ".join(filter(None, (advice, _companion_note(context, volume))))
+
+
+def follower_fault(context: PlanningContext, volume: Volume) -> str:
+    """Names a follower that has failed on the head of an attached volume; empty if none has."""
+    on, late = volume.attachment, late_follower(context, volume)
+    if on is None or late is None or not is_attached(volume):
+        return ""
+    prefix, status = f"volume {late.name}: ", volume_status(context, late)
+    if why := mount_problem(context, late):
+        return prefix + why
+    if status and status.error_code:
+        return prefix + assembly_message(context, late, status)
+    attempt = failed_attempt(on)
+    return attempt.error if attempt and not is_attached(late) else ""
 
 
 def _companion_note(context: PlanningContext, volume: Volume) -> str:

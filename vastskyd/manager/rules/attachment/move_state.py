@@ -3,8 +3,9 @@
 from enum import Enum, auto
 from typing import NamedTuple
 
-from vastskyd.manager.rules.readiness import has_client_link, obstacles
+from vastskyd.manager.rules.readiness import group_obstacles, has_client_link
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.groups.heads import awaited_follower, led_followers
 from vastskyd.manager.state.leg_status import is_attached
 from vastskyd.manager.state.lost_legs import lost_legs_hint
 from vastskyd.manager.state.services import service_report, service_state
@@ -19,6 +20,8 @@ from vastskyd.model.times import has_passed
 RETRY_PAUSES_S = (1800.0, 7200.0, 28_800.0, 86_400.0)
 # The most heads that one round tries.
 ATTEMPTS_MAX = 8
+# Each attempt to move a volume that is in use, as by an administrator's shell, stops its services.
+REFUSAL_PAUSE_S = 600.0
 # False alarms are forgotten after this time without a failover.
 QUIET_S = 1800.0
 FAILOVER_DELAY_MAX_S = 60.0
@@ -67,15 +70,33 @@ def keeps_head(volume: Volume) -> bool:
     """Returns whether the volume must get a head even after an attach has failed."""
     on = volume.attachment
     is_continued = on is not None and on.origin and (on.origin == on.head or volume.serving)
-    return bool(volume.standby or volume.moved_from or is_continued) or has_devices(volume)
+    is_wanted = volume.standby or volume.follows or volume.moved_from or is_continued
+    return bool(is_wanted) or has_devices(volume)
 
 
 def failed_attempt(on: Attachment) -> FailedAttempt | None:
     return next((each for each in on.history.attempts if each.epoch == on.epoch), None)
 
 
+def is_refused(context: PlanningContext, on: Attachment) -> bool:
+    """Returns whether automatic moves pause, because the volume was found in use."""
+    refused_s = on.history.refused_s
+    return refused_s is not None and not has_passed(REFUSAL_PAUSE_S, refused_s, context.wall_s)
+
+
 def has_arrived(context: PlanningContext, volume: Volume) -> bool:
-    """Returns whether the volume is attached, and its services run and can be reached."""
+    """Returns whether the volume and its followers are attached, and their services run and can be
+    reached."""
+    return _runs(context, volume) and late_follower(context, volume) is None
+
+
+def late_follower(context: PlanningContext, volume: Volume) -> Volume | None:
+    """Returns a follower that does not run on the volume's head."""
+    late = (each for each in led_followers(context.records, volume) if not _runs(context, each))
+    return awaited_follower(context.records, volume) or next(late, None)
+
+
+def _runs(context: PlanningContext, volume: Volume) -> bool:
     on = volume.attachment
     if on is None or volume.serving is None or not is_attached(volume):
         return is_attached(volume)
@@ -105,7 +126,8 @@ def _deserves_retry(context: PlanningContext, volume: Volume, attempt: FailedAtt
     if status.report.boot_id != attempt.boot_id:
         return True
     # A check that keeps changing its result must not keep the volume moving.
-    if attempt.was_unready and attempt.count == 1 and not obstacles(context, volume, attempt.head):
+    may_be_repaired = attempt.was_unready and attempt.count == 1
+    if may_be_repaired and not group_obstacles(context, volume, attempt.head):
         return True
     pause_s = RETRY_PAUSES_S[min(attempt.count, len(RETRY_PAUSES_S)) - 1]
     return has_passed(pause_s, attempt.time_s, context.wall_s)

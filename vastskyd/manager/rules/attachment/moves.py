@@ -28,6 +28,7 @@ from vastskyd.manager.rules.attachment.move_state import (
     failed_attempt,
     false_alarms,
     has_arrived,
+    is_refused,
     keeps_head,
     move_of,
     waits_for_legs,
@@ -38,7 +39,16 @@ from vastskyd.manager.rules.readiness import has_client_link
 from vastskyd.manager.state.absences import stopped_nodes
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import awaited_hosts
-from vastskyd.manager.state.leg_status import volume_status
+from vastskyd.manager.state.groups.heads import (
+    head_of,
+    is_with_main,
+    leader_of,
+    led_followers,
+    with_followers,
+    with_main_volumes,
+)
+from vastskyd.manager.state.groups.members import main_of
+from vastskyd.manager.state.leg_status import is_attached, volume_status
 from vastskyd.manager.state.lost_legs import lost_legs_hint
 from vastskyd.manager.state.services import service_report
 from vastskyd.manager.state.uses import is_ending, staying_users
@@ -47,12 +57,10 @@ from vastskyd.model.cluster.records import Attachment, AttachmentState, Severity
 from vastskyd.model.errors import BusyError, DeviceError, UnreachableError, VastskyError, from_code
 from vastskyd.model.ids import NodeId, VolumeId
 from vastskyd.model.move_history import Silence
-from vastskyd.model.times import format_duration, has_passed
+from vastskyd.model.times import format_duration
 
 # How long another head must have a link that this one lacks. A switch's ports return one by one.
 LINK_S = 30.0
-# Each attempt to move a volume that is in use, as by an administrator's shell, stops its services.
-REFUSAL_PAUSE_S = 600.0
 # A service that fails again within this time continues its round, and so cannot circle.
 STABLE_S = 180.0
 _LEAVING, _LINK, _STABLE = "move-leaving", "move-link", "move-stable"
@@ -75,8 +83,8 @@ def fail_over(context: PlanningContext) -> None:
 
     If only the manager is cut off from the head, or only vastskyd restarts, the volume stays.
     """
-    for volume in context.volumes():
-        if (attachment := _wanted_attachment(volume)) is None:
+    for volume in with_main_volumes(context.records, context.volumes()):
+        if (attachment := _wanted_attachment(volume)) is None or _is_led(context, volume):
             continue
         if context.awaits_restart(attachment.head) and _works_without_daemon(volume, attachment):
             continue
@@ -85,10 +93,21 @@ def fail_over(context: PlanningContext) -> None:
         if is_dead and (head := destination(context, volume, Vacancy.LOST)):
             noted = update_history(context, volume, silence=_silence(context, attachment))
             attach_on(context, noted, head, f"unreachable for {format_duration(away_s)}")
-        elif must_leave_head(context, volume) and (
-            head := destination(context, volume, Vacancy.LOST)
-        ):
+        elif _must_leave(context, volume) and (head := destination(context, volume, Vacancy.LOST)):
             attach_on(context, volume, head, "whose disk hangs")
+
+
+def _is_led(context: PlanningContext, volume: Volume) -> bool:
+    """Returns whether the volume is fenced only together with its main volume."""
+    main = main_of(context.records, volume)
+    if main is None or (volume.shared and _wanted_attachment(main) is None):
+        return False
+    return is_with_main(context.records, volume)
+
+
+def _must_leave(context: PlanningContext, volume: Volume) -> bool:
+    members = (e for e in with_followers(context.records, volume) if head_of(e) == head_of(volume))
+    return any(must_leave_head(context, each) for each in members)
 
 
 def _works_without_daemon(volume: Volume, on: Attachment) -> bool:
@@ -121,10 +140,10 @@ def follow_moves(context: PlanningContext) -> None:
     watched: set[VolumeId] = set()
     recovering: set[VolumeId] = set()
     parked = context.pending.skipped()
-    for each in context.volumes():
+    for each in with_main_volumes(context.records, context.volumes()):
         volume = _record_arrival(context, each)
         on = _wanted_attachment(volume)
-        if on is None or not may_judge:
+        if on is None or not may_judge or leader_of(context.records, volume):
             continue
         if not _needs_watching(context, volume, on):
             if on.history.attempts and has_arrived(context, volume):
@@ -132,7 +151,7 @@ def follow_moves(context: PlanningContext) -> None:
                 if context.condition_lasted_s(volume.id, _STABLE) >= STABLE_S:
                     update_history(context, volume, attempts=())
             continue
-        watched.add(volume.id)
+        watched.update(e.id for e in (volume, *led_followers(context.records, volume)))
         if on.state is AttachmentState.DETACHING:
             _follow_departure(context, volume, on)
         elif not _follow_link(context, volume, on) and (why := head_failure(context, volume, on)):
@@ -169,13 +188,18 @@ def _needs_watching(context: PlanningContext, volume: Volume, on: Attachment) ->
         return False
     if on.state is not AttachmentState.ATTACHED:
         return on.origin is not None
-    report = service_report(context, volume)
-    return lacks_device(context, volume, on) or bool(report and report.problem and not report.idle)
+    members = volume, *led_followers(context.records, volume)
+    return any(_is_unhealthy(context, each) for each in members)
+
+
+def _is_unhealthy(context: PlanningContext, volume: Volume) -> bool:
+    on, report = volume.attachment, service_report(context, volume)
+    has_problem = bool(report and report.problem and not report.idle)
+    return on is not None and (lacks_device(context, volume, on) or has_problem)
 
 
 def _is_held(context: PlanningContext, on: Attachment) -> bool:
-    refused_s = on.history.refused_s
-    if refused_s is not None and not has_passed(REFUSAL_PAUSE_S, refused_s, context.wall_s):
+    if is_refused(context, on):
         return True
     return on.forced and on.state is not AttachmentState.ATTACHED  # another head would need --force
 
@@ -197,7 +221,9 @@ def _leave_failed_head(
     context: PlanningContext, volume: Volume, on: Attachment, failure: Failure
 ) -> None:
     is_own = failure.vacancy is Vacancy.FAILED
-    if not (on.is_in_transit or volume.moved_from) and not (is_own and _has_worked(volume, on)):
+    if not (on.is_in_transit or volume.moved_from) and not (
+        is_own and _has_worked(context, volume)
+    ):
         return
     is_new = failed_attempt(on) is None
     if is_new and is_own and awaits_companions(context, volume):
@@ -223,9 +249,17 @@ def _rests_with_clients(context: PlanningContext, volume: Volume) -> bool:
     return bool(attempt and attempt.count > 1 and report and report.clients)
 
 
-def _has_worked(volume: Volume, on: Attachment) -> bool:
-    """Settings that have never worked are probably wrong, and their author needs the volume."""
-    return volume.serving is None or volume.serving.digest() == on.history.working_settings
+def _has_worked(context: PlanningContext, volume: Volume) -> bool:
+    """Settings that have never worked are probably wrong, and their author needs the volume. The
+    same holds for a new follower."""
+    followers = led_followers(context.records, volume)
+    if not all((on := each.attachment) and (on.origin or is_attached(each)) for each in followers):
+        return False
+    return all(
+        each.serving.digest() == each.attachment.history.working_settings
+        for each in (volume, *followers)
+        if each.serving and each.attachment
+    )
 
 
 def _report_failure(
@@ -272,7 +306,7 @@ def _follow_departure(context: PlanningContext, volume: Volume, on: Attachment) 
     lasted_s = context.condition_lasted_s(volume.id, _LEAVING, f"{on.epoch} {on.since_s}")
     if lasted_s < context.policy.attach_timeout_s:
         return
-    attempt, status = failed_attempt(on), volume_status(context, volume)
+    attempt, why = failed_attempt(on), _detach_error(context, volume)
     is_unused = attempt and not attempt.had_device and on.head not in staying_users(volume)
     if is_unused and (head := destination(context, volume, Vacancy.LOST)):
         attach_on(context, volume, head, "which does not release it")
@@ -283,10 +317,17 @@ def _follow_departure(context: PlanningContext, volume: Volume, on: Attachment) 
         error: VastskyError = UnreachableError(f"{message} is unreachable", hint=hint)
         if not volume.shared:
             context.fail_jobs(volume.id, error, JobKind.ATTACH)
-    elif status and status.message:
-        error = DeviceError(f"{message} cannot detach it: {status.message}", hint=hint)
+    elif why:
+        error = DeviceError(f"{message} cannot detach it: {why}", hint=hint)
         context.fail_jobs(volume.id, error, JobKind.ATTACH)
         context.fail_jobs(volume.moved_from or on.head, error, JobKind.MAINTAIN)
+
+
+def _detach_error(context: PlanningContext, volume: Volume) -> str:
+    for each in (volume, *led_followers(context.records, volume)):
+        if (status := volume_status(context, each)) and status.message:
+            return status.message if each is volume else f"volume {each.name}: {status.message}"
+    return ""
 
 
 # --- the end of the detach ----------------------------------------------------------------
@@ -295,9 +336,8 @@ def _follow_departure(context: PlanningContext, volume: Volume, on: Attachment) 
 def continue_move(context: PlanningContext, volume: Volume, old: Attachment) -> None:
     """Attaches the volume on the next head, now that the `old` one has released it."""
     head = destination(context, volume, Vacancy.RELEASED) or old.head
-    if head != old.then and (
-        volume.shared or context.running_jobs(JobKind.ATTACH, subject=volume.id)
-    ):
+    is_awaited = volume.shared or context.running_jobs(JobKind.ATTACH, subject=volume.id)
+    if head != old.then and is_awaited and not leader_of(context.records, volume):
         message = f"volume {volume.name} was not moved: {old.then} is unreachable or in maintenance"
         fail_move(context, volume, UnreachableError(message))
     free = replace(with_unclean_head(context, volume), attachment=None)
@@ -309,7 +349,7 @@ def refuse_move(context: PlanningContext, volume: Volume, on: Attachment, users:
     if volume.shared or context.running_jobs(JobKind.ATTACH, subject=volume.id):
         message = f"volume {volume.name} stays on {on.head}, where it is in use: {users}"
         fail_move(context, volume, BusyError(message, hint="close it, and repeat the command"))
-    if not on.is_in_transit:
+    if not (on.is_in_transit or leader_of(context.records, volume)):
         return
     update_history(context, context.records.volumes[volume.id], refused_s=context.wall_s)
     if volume.moved_from and volume.moved_from != on.head and on.history.refused_s is None:
@@ -319,5 +359,6 @@ def refuse_move(context: PlanningContext, volume: Volume, on: Attachment, users:
 
 
 def fail_move(context: PlanningContext, volume: Volume, error: VastskyError) -> None:
-    context.fail_jobs(volume.id, error, JobKind.ATTACH)
+    for each in (volume, *led_followers(context.records, volume)):
+        context.fail_jobs(each.id, error, JobKind.ATTACH)
     context.event(Severity.WARNING, "move-failed", volume.id, error.message)

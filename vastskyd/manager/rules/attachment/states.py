@@ -18,6 +18,12 @@ from vastskyd.manager.rules.attachment.fencing import (
     may_still_be_fenced,
     missing_quorum,
 )
+from vastskyd.manager.rules.attachment.followers import (
+    detach_remaining_followers,
+    leaving_main,
+    release_followers,
+    return_main_volume,
+)
 from vastskyd.manager.rules.attachment.forced_attaches import note_unfenced, tainted_legs
 from vastskyd.manager.rules.attachment.move_state import keeps_head
 from vastskyd.manager.rules.attachment.moves import continue_move, refuse_move
@@ -33,6 +39,7 @@ from vastskyd.manager.state.clones import (
 )
 from vastskyd.manager.state.context import PlanningContext, segment_name
 from vastskyd.manager.state.first_reports import awaited_hosts, first_report_left_s
+from vastskyd.manager.state.groups.heads import awaited_follower, describe_group
 from vastskyd.manager.state.leg_status import (
     assembly_progress,
     required_segments,
@@ -99,7 +106,8 @@ def follow_attachments(context: PlanningContext) -> None:
         on = context.records.volumes[timed].attachment if timed in context.records.volumes else None
         if on is None or on.state not in (AttachmentState.FENCING, AttachmentState.ATTACHING):
             context.clear_timers(timed, _HAS_QUORUM)
-    for volume in context.volumes():
+    for each in context.volumes():
+        volume = context.records.volumes[each.id]  # the rule of another member may have changed it
         if volume.attachment is None:
             continue
         _ATTACHMENT_RULES[volume.attachment.state](context, volume, volume.attachment)
@@ -413,14 +421,33 @@ def _attaching(context: PlanningContext, volume: Volume, attachment: Attachment)
         if not attachment.mending:  # `begin_detach` sets it again
             attachment = msgspec.structs.replace(attachment, boot_id="")
         _with_state(context, clean, attachment, AttachmentState.ATTACHED)
-        jobs = context.running_jobs(JobKind.ATTACH, subject=volume.id)
-        # A shared volume also waits for its users (uses.py), and a move for the services.
-        for job in () if volume.shared or attachment.is_in_transit else jobs:
-            context.end_job(job, f"volume {volume.name} attached on {attachment.head}")
+        for job in context.running_jobs(JobKind.ATTACH, subject=volume.id):
+            _end_attach(context, context.records.volumes[volume.id], job)
         _announce(context, volume, attachment)
         return
     message = _assembly_obstacle(context, volume, status)
     _fail_late_attach(context, volume, attachment, message, status)
+
+
+def _end_attach(context: PlanningContext, volume: Volume, job: Job) -> None:
+    """Ends the job of an attached volume, once its followers are attached too. A shared volume also
+    waits for its users (uses.py), and a move for the services (moves.py)."""
+    on = volume.attachment
+    if on is None or volume.shared or on.is_in_transit:
+        return
+    if (follower := awaited_follower(context.records, volume)) is None:
+        context.end_job(job, f"{describe_group(context.records, volume)} attached on {on.head}")
+        return
+    own, status = follower.attachment or on, volume_status(context, follower)
+    if _has_waited_too_long(context, job, own, status):
+        why = missing_quorum(context, follower, own) if own.state is AttachmentState.FENCING else ""
+        why = why or _assembly_obstacle(context, follower, status)
+        message = f"volume {volume.name} was not attached: volume {follower.name}: {why}"
+        error = volume_error(follower, own, status, message)
+        error.hint = lost_legs_hint(context, follower, own) or error.hint
+        context.fail_job(job, error)
+        if not keeps_head(volume):
+            begin_detach(context, volume, on)
 
 
 def _announce(context: PlanningContext, volume: Volume, attachment: Attachment) -> None:
@@ -441,8 +468,7 @@ def _attached(context: PlanningContext, volume: Volume, attachment: Attachment) 
     for job in context.running_jobs(JobKind.ATTACH, subject=volume.id):
         status = volume_status(context, volume)
         if not is_interrupted(context, volume):
-            if not (volume.shared or attachment.is_in_transit):
-                context.end_job(job, f"volume {volume.name} attached on {attachment.head}")
+            _end_attach(context, volume, job)
         elif _has_waited_too_long(context, job, attachment, status):
             why = _assembly_obstacle(context, volume, status)
             message = f"volume {volume.name} is not available on {attachment.head}: {why}"
@@ -456,26 +482,45 @@ def _detaching(context: PlanningContext, volume: Volume, attachment: Attachment)
     node_status = context.node_status[attachment.head]
     status: VolumeStatus | None = node_status.volumes.get(volume.id)
     jobs = context.running_jobs(JobKind.DETACH, subject=volume.id)
-    is_moving = attachment.then is not None and not attachment.mending
+    main = None if attachment.mending else leaving_main(context, volume)
     if not node_status.current:
         _fail_late_detach(context, volume, attachment, jobs)
     elif status is None and attachment.mending:
         finish_detach(context, volume, attachment)
-    elif status is None:
+    elif status is None and not main and release_followers(context, volume, attachment):
         _detached(context, volume, attachment)
-    elif status.condition is VolumeCondition.IN_USE and (jobs or is_moving):
+    elif status and _is_refusing(context, main or volume, status):
         users = "; ".join(status.users) or "it is open"
         keeping = msgspec.structs.replace(attachment, then=None)
         _with_state(context, volume, keeping, AttachmentState.ATTACHED)
-        if is_moving:
-            refuse_move(context, volume, attachment, users)
-        if not jobs:
+        if main and main.attachment:
+            return_main_volume(context, main, main.attachment)
+            _record_refusal(context, main, main.attachment, f"volume {volume.name}: {users}")
             keep_on(context, attachment.head, volume, users)
-        for job in jobs:
-            why = f"volume {volume.name} is in use: {users}"[:TEXT_LENGTH_MAX]
-            context.records.update(job, message=why)
+        else:
+            _record_refusal(context, volume, attachment, users)
     else:
         _fail_late_detach(context, volume, attachment, jobs)
+
+
+def _is_refusing(context: PlanningContext, volume: Volume, status: VolumeStatus) -> bool:
+    """Without a job or a move, the head detaches the volume whenever its users have closed it.
+    `status` may be that of a follower."""
+    on = volume.attachment
+    if on is None or status.condition is not VolumeCondition.IN_USE:
+        return False
+    jobs = context.running_jobs(JobKind.DETACH, subject=volume.id)
+    return bool(jobs or on.move_target or on.is_restarting)
+
+
+def _record_refusal(context: PlanningContext, volume: Volume, on: Attachment, users: str) -> None:
+    if on.move_target or on.is_restarting:
+        refuse_move(context, volume, on, users)
+    if not (jobs := context.running_jobs(JobKind.DETACH, subject=volume.id)):
+        keep_on(context, on.head, volume, users)
+    for job in jobs:
+        why = f"volume {volume.name} is in use: {users}"[:TEXT_LENGTH_MAX]
+        context.records.update(job, message=why)
 
 
 def _refusal_of(detach: Job) -> str:
@@ -509,11 +554,14 @@ def _detached(context: PlanningContext, volume: Volume, attachment: Attachment) 
     for job in context.running_jobs(JobKind.REBUILD, subject=volume.id):
         context.fail_job(job, ConflictError(f"it continues when volume {volume.name} is attached"))
     for job in context.running_jobs(JobKind.DETACH, subject=volume.id):
-        context.end_job(job, f"volume {volume.name} detached from {attachment.head}")
+        what = describe_group(context.records, volume)
+        context.end_job(job, f"{what} detached from {attachment.head}")
     message = f"volume {volume.name} is detached from {attachment.head}"
     context.event(Severity.INFO, "volume-detached", volume.id, message)
     if attachment.then is not None:
         continue_move(context, volume, attachment)
+    else:
+        detach_remaining_followers(context, volume)
 
 
 def _unfenced(context: PlanningContext, volume: Volume, attachment: Attachment) -> None:

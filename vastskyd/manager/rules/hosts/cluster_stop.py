@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from vastskyd.manager.rules.attachment.attach import begin_detach
 from vastskyd.manager.rules.hosts.switch_off import attached_to, is_running
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.groups.heads import is_with_main, leader_of, led_followers
 from vastskyd.manager.state.space.shortage import list_names
 from vastskyd.manager.state.uses import use_status
 from vastskyd.model.cluster.jobs import Job, JobKind
@@ -37,7 +38,8 @@ def stop_volumes(context: PlanningContext, running: list[Volume]) -> None:
     """Moves the volumes to their own head, where attachment/states.py holds them until the cluster
     starts. No leg can miss a write meanwhile. Services stop last, so that a volume in use does not
     interrupt them."""
-    due = [volume for volume in running if not _has_running_clone(context, volume)]
+    due = [each for each in running if not _stops_with_main(context, each)]
+    due = [each for each in due if not _has_running_clone(context, each)]
     for volume in [each for each in due if each.serving is None] or due:
         on = volume.attachment
         if on is None or on.state is AttachmentState.DETACHING:
@@ -46,10 +48,16 @@ def stop_volumes(context: PlanningContext, running: list[Volume]) -> None:
             begin_detach(context, volume, on, then=on.waiting_head if on.mending else on.head)
 
 
+def _stops_with_main(context: PlanningContext, volume: Volume) -> bool:
+    main = leader_of(context.records, volume)
+    return main is not None and is_running(main) and is_with_main(context.records, volume)
+
+
 def _has_running_clone(context: PlanningContext, volume: Volume) -> bool:
-    sources = volume.pool.clones if volume.pool else ()
-    clones = filter(None, (context.records.volumes.get(each.clone) for each in sources))
-    return any(map(is_running, clones))
+    members = volume, *led_followers(context.records, volume)
+    ids = {source.clone for each in members if each.pool for source in each.pool.clones}
+    others = ids.difference(each.id for each in members)
+    return any(map(is_running, filter(None, map(context.records.volumes.get, others))))
 
 
 def _remaining_uses(context: PlanningContext, volume: Volume) -> dict[NodeId, str]:

@@ -11,6 +11,7 @@ from vastskyd.manager.rules.hosts.cluster_stop import stop_volumes, users_of
 from vastskyd.manager.rules.hosts.switch_off import attached_to, is_running
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import first_report_left_s
+from vastskyd.manager.state.groups.heads import led_followers
 from vastskyd.manager.state.leg_status import reachable
 from vastskyd.model.cluster.maintenance import JointStage, is_departing, joint_stage
 from vastskyd.model.cluster.records import AttachmentState, LegState, Node, Volume
@@ -119,6 +120,12 @@ def _is_moving(volume: Volume) -> bool:
 
 
 def _awaits_resync(context: PlanningContext, volume: Volume) -> bool:
+    """A main volume takes its followers along, so it waits for them. All their time limits run."""
+    members = volume, *led_followers(context.records, volume)
+    return sum(_has_returning_leg(context, each) for each in members) > 0
+
+
+def _has_returning_leg(context: PlanningContext, volume: Volume) -> bool:
     """A parity leg would need a full rebuild, which cannot start during a shutdown."""
     if any(segment.parity for segment in volume.segments):
         return False

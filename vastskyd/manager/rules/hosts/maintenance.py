@@ -25,6 +25,7 @@ from vastskyd.manager.state.absences import (
 )
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import awaited_hosts, first_report_left_s
+from vastskyd.manager.state.groups.heads import led_followers
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.manager.state.waits import joined
 from vastskyd.model.cluster.jobs import Job, JobKind
@@ -160,7 +161,10 @@ def keep_on(context: PlanningContext, head: NodeId, volume: Volume, why: str) ->
     """Records that the volume cannot leave the host, so that the move is not retried."""
     node = context.records.nodes.get(head)
     if node is not None and node.maintenance is not None:
-        stays = {**node.maintenance.stays, volume.id: why}
+        led = {
+            each.id: f"it follows {volume.name}" for each in led_followers(context.records, volume)
+        }
+        stays = {**node.maintenance.stays, **led, volume.id: why}
         _put(context, node, msgspec.structs.replace(node.maintenance, stays=stays))
 
 

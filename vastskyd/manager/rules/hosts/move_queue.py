@@ -11,6 +11,7 @@ from vastskyd.manager.rules.attachment.head_choice import has_standby
 from vastskyd.manager.rules.attachment.move_state import Move, MovePhase, move_of
 from vastskyd.manager.state.absences import waiting_for_disks
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.groups.heads import leader_of, led_followers
 from vastskyd.manager.state.leg_status import (
     is_attached,
     leg_statuses,
@@ -39,6 +40,7 @@ def queued_volumes(context: PlanningContext, node: Node, plan: Maintenance) -> l
         for volume in map(context.records.volumes.__getitem__, ids)
         if (on := volume.attachment) and on.state is AttachmentState.ATTACHED and not on.mending
         if not (volume.shared and (volume.move_to or plan.shutting_down))
+        if not leader_of(context.records, volume)
         if volume.id not in plan.stays and has_standby(context, volume)
     ]
 
@@ -70,9 +72,11 @@ def _move_obstacle(context: PlanningContext, volume: Volume, plan: Maintenance) 
     The hand-over of a shared volume has its own checks."""
     if volume.shared or _is_urgent(plan) or not (why := quorum_obstacle(context, volume)):
         return ""
-    if _has_lost_its_legs(context, volume):
+    members = volume, *led_followers(context.records, volume)
+    if any(_has_lost_its_legs(context, each) for each in members):
         return ""
-    legs = [extent for each in required_segments(volume) for extent in recovery_set(each)]
+    segments = (segment for each in members for segment in required_segments(each))
+    legs = [extent for each in segments for extent in recovery_set(each)]
     return "; ".join(filter(None, (why, waiting_for_disks(context, legs))))
 
 
@@ -102,10 +106,12 @@ def _service_of(volume: Volume) -> VolumeId | None:
 
 
 def moves_of(context: PlanningContext, node: Node) -> Iterator[tuple[Volume, Move]]:
-    """Yields the moves that involve the host, including those that this pass has deferred."""
+    """Yields the moves that involve the host, including those that this pass has deferred. That
+    of a main volume stands for its followers."""
     for volume in context.records.volumes.values():
         on = volume.attachment
-        if on and (move := move_of(volume)) and node.id in (move.source, move.target, on.head):
+        move = None if leader_of(context.records, volume) else move_of(volume)
+        if on and move and node.id in (move.source, move.target, on.head):
             yield volume, move
 
 
