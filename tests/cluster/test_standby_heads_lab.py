@@ -92,7 +92,7 @@ def test_a_failed_move_returns(cluster: Cluster, undo: ExitStack, settings: byte
     fail_at_start(cluster, settings)
     result = cluster[SECOND].run(f"vastskyctl volume move site {FIRST}", 300, check=False)
     assert f"does not run on {FIRST}" in result.stderr, result
-    assert f"it returns to {HEAD}" in result.stderr
+    assert f"{HEAD} is tried again" in result.stderr
     assert heads_in_page(cluster, HEAD) == [HEAD, HEAD]
     cluster.ctl(f"volume move site {HEAD}", 60)  # waits for the end of the return
     cluster.ctl(f"volume move site {SECOND}", 180)

@@ -54,7 +54,8 @@ async def test_maintenance_keeps_a_share_that_runs_nowhere_else(cluster: SimClus
     break_services(cluster, FIRST, SECOND)
     result = await ctl(cluster, f"node maintain {SOURCE} --require-idle")
     assert result.code == 4, result.output
-    assert "cannot be served" in await must(cluster, result.output.split("`")[1].partition(" ")[2])
+    assert f"v (it did not run on {SECOND}: " in result.output
+    assert "cannot be served" in result.output
     assert runs_on(cluster, SOURCE)
     await asyncio.sleep(20)
     assert await heads_so_far(cluster) == [SOURCE, FIRST, SECOND, SOURCE]

@@ -41,7 +41,13 @@ class MoveHistory(SparseRecord):
     """Passes from each attachment to the next, until the volume is detached. It only guides the
     choice of heads and limits events, so an older manager may drop it."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"restarted_s": 8}
+    ADDED: ClassVar[Mapping[str, int]] = {
+        "restarted_s": 8,
+        "refused_by": 8,
+        "fault": 8,
+        "has_left": 8,
+        "has_stayed": 8,
+    }
 
     attempts: tuple[FailedAttempt, ...] = ()
     """In the order of the heads' first failures. They are forgotten after a stable run."""
@@ -52,3 +58,15 @@ class MoveHistory(SparseRecord):
     """When the volume could not leave its head, because it was in use."""
     restarted_s: PointInTime | None = None
     """The time of the last restart of its services that has become an event."""
+    refused_by: str = ""
+    """The users that were found at `refused_s`."""
+    fault: str = ""
+    """Why the volume is to leave its head, until it is known whether it can."""
+    has_left: bool = False
+    has_stayed: bool = False
+    """Whether a warning has said that the volume has left a head after a fault, or that it stays on
+    one. Each is sent once, until `attempts` are forgotten."""
+
+    @property
+    def has_failures(self) -> bool:
+        return bool(self.attempts or self.has_left or self.has_stayed)

@@ -32,6 +32,8 @@ from vastskyd.model.ids import NodeId
 from vastskyd.model.state.reported_state import BAD_BLOCK_LOG
 from vastskyd.model.units import format_size
 
+_NAMES_MAX = 10
+
 _LARGE_PAGES = "over 4 KiB, so this head has no parity and no bad block log"
 _COLUMNS = (
     Column("NODE"), Column("STATE"), Column("ROLES", spare=2), Column("RACK", spare=1),
@@ -225,11 +227,12 @@ def maintain(name: str, require_idle: bool, options: RequestOptions, **plan: Any
 
 def _check_idle(client: Client, name: NodeId, job: Job) -> None:
     if volumes := _volumes_on(client, name):
+        names, more = [each.name for each in volumes[:_NAMES_MAX]], len(volumes) - _NAMES_MAX
+        listed = ", ".join(names) + (f" and {more} more" if more > 0 else "")
         raise BusyError(
-            f"volumes are still attached to {name}: {', '.join(each.name for each in volumes)}",
-            hint=f"`vastskyctl job show {job.id}` says why. Stop their programs, repair their"
-            " standby heads, or detach them, and repeat the command;"
-            f" or give up: `vastskyctl node resume {name}`",
+            f"volumes are still attached to {name}: {listed}. Otherwise {job.message}",
+            hint="stop their programs, repair their standby heads, or detach them, and repeat the"
+            f" command; or give up: `vastskyctl node resume {name}`",
         )
 
 

@@ -21,9 +21,9 @@ from vastskyd.manager.rules import deletion
 from vastskyd.manager.rules.attachment.attach import (
     attach_on,
     detach,
+    forget_failures,
     head_with_access,
     is_interrupted,
-    update_history,
 )
 from vastskyd.manager.rules.attachment.detached_repair import attach_for_use
 from vastskyd.manager.rules.attachment.head_choice import next_standby
@@ -32,6 +32,7 @@ from vastskyd.manager.rules.legs.scrub import begin_scrub
 from vastskyd.manager.rules.pools.thin_pools import new_pool
 from vastskyd.manager.rules.readiness import withheld_hint
 from vastskyd.manager.state.context import NotYetError, PlanningContext, placement_policy
+from vastskyd.manager.state.groups.heads import awaited_follower
 from vastskyd.manager.state.groups.members import followers_of
 from vastskyd.manager.state.leg_status import lacks_legs
 from vastskyd.manager.state.lost_legs import lacks_data, last_resort_legs, waiting_advice
@@ -236,7 +237,7 @@ def failover_volume(context: PlanningContext, request: FailoverVolume) -> Job:
     check_attachable(context, head, volume)
     if needs_alignment_check(volume):
         check_reported(context, [head.id])
-    volume = update_history(context, context.records.update(volume, moved_from=None), attempts=())
+    volume = forget_failures(context, context.records.update(volume, moved_from=None))
     return attach_on(context, volume, head.id, "by an administrator's failover")
 
 
@@ -296,6 +297,8 @@ def _ongoing_attach(
         return job
     if volume.shared:
         end_attach_jobs(context, volume)
+    elif awaited_follower(context.records, volume):
+        return job
     elif not (current.is_in_transit or (head.online and is_interrupted(context, volume))):
         context.end_job(job, f"volume {volume.name} is attached already")
     return context.records.jobs[job.id]

@@ -27,7 +27,7 @@ from vastskyd.model.move_history import FailedAttempt
 from vastskyd.model.state.reported_state import VolumeCondition
 
 _EXPORT_KEY_DIGITS = 32
-_ERROR_LENGTH_MAX = 300
+ERROR_LENGTH_MAX = 300
 
 
 def attach_on(
@@ -104,7 +104,7 @@ def begin_attachment(
         due_s=due_s,
     )
     if after is not None:
-        history = msgspec.structs.replace(after.history, refused_s=None)
+        history = msgspec.structs.replace(after.history, refused_s=None, refused_by="", fault="")
         origin = after.origin if is_moving and after.is_in_transit else after.head
         attachment = msgspec.structs.replace(attachment, origin=origin, history=history)
     if not is_moving:
@@ -215,7 +215,7 @@ def begin_move(context: PlanningContext, volume: Volume, head: NodeId) -> None:
     report, attempt = service_report(context, volume), failed_attempt(on)
     problem = report.problem if report and not report.idle else ""
     problem = attempt.error if attempt and on.is_in_transit else problem
-    volume = update_history(context, volume, attempts=())
+    volume = forget_failures(context, volume)
     volume = with_failure(context, volume, problem) if problem else volume
     leaving = volume.attachment or on
     source = on.head
@@ -233,6 +233,10 @@ def update_history(context: PlanningContext, volume: Volume, **members: object) 
     return context.records.update(volume, attachment=msgspec.structs.replace(on, history=history))
 
 
+def forget_failures(context: PlanningContext, volume: Volume) -> Volume:
+    return update_history(context, volume, attempts=(), fault="", has_left=False, has_stayed=False)
+
+
 def with_failure(context: PlanningContext, volume: Volume, error: str) -> Volume:
     """Stores and returns the volume with the record that its head has failed to run it."""
     if (on := volume.attachment) is None:
@@ -242,7 +246,7 @@ def with_failure(context: PlanningContext, volume: Volume, error: str) -> Volume
     attempts[on.head] = FailedAttempt(
         head=on.head,
         epoch=on.epoch,
-        error=error[:_ERROR_LENGTH_MAX],
+        error=error[:ERROR_LENGTH_MAX],
         time_s=context.wall_s,
         count=earlier.count + 1 if earlier else 1,
         boot_id=with_boot_id(context, on).boot_id,

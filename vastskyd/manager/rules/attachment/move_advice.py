@@ -1,7 +1,12 @@
 """Tells the administrator why a volume that fails stays on its head, and how to continue."""
 
 from vastskyd.manager.rules.attachment.companions import inseparable
-from vastskyd.manager.rules.attachment.move_state import failed_attempt, late_follower
+from vastskyd.manager.rules.attachment.move_state import (
+    REFUSAL_PAUSE_S,
+    failed_attempt,
+    is_refused,
+    late_follower,
+)
 from vastskyd.manager.rules.readiness import has_client_link
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import is_attached, volume_status
@@ -9,6 +14,7 @@ from vastskyd.manager.state.lost_legs import assembly_message, lost_legs_hint
 from vastskyd.manager.state.services import mount_problem
 from vastskyd.manager.state.space.shortage import list_names
 from vastskyd.model.cluster.records import Volume
+from vastskyd.model.times import format_duration
 
 
 def failure_hint(context: PlanningContext, volume: Volume) -> str:
@@ -16,6 +22,12 @@ def failure_hint(context: PlanningContext, volume: Volume) -> str:
     on = volume.attachment
     if on is None or lost_legs_hint(context, volume, on):
         return ""
+    if is_refused(context, on) and on.history.refused_by:
+        return (
+            f"it could not move, because it was in use: {on.history.refused_by}. Close it, and run"
+            f" `vastskyctl volume move {volume.name} HEAD`, or wait: the move is repeated every"
+            f" {format_duration(REFUSAL_PAUSE_S)}"
+        )
     if failed_attempt(on) is None:
         is_cut_off = has_client_link(context, volume, on.head) is False
         return _companion_note(context, volume) if is_cut_off else ""

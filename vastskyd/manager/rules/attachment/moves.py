@@ -7,14 +7,21 @@ fails (head_failures.py), `head_choice.destination` names the next one.
 from msgspec.structs import replace
 
 from vastskyd.manager.rules.attachment.attach import (
+    ERROR_LENGTH_MAX,
     attach_on,
     begin_detach,
     failover_delay_s,
+    forget_failures,
     update_history,
     with_failure,
     with_unclean_head,
 )
-from vastskyd.manager.rules.attachment.head_choice import Vacancy, awaits_companions, destination
+from vastskyd.manager.rules.attachment.head_choice import (
+    Vacancy,
+    awaits_companions,
+    destination,
+    has_standby,
+)
 from vastskyd.manager.rules.attachment.head_failures import (
     FAILURE_TIMERS,
     Failure,
@@ -23,6 +30,7 @@ from vastskyd.manager.rules.attachment.head_failures import (
     lacks_device,
 )
 from vastskyd.manager.rules.attachment.move_advice import failure_hint
+from vastskyd.manager.rules.attachment.move_events import report_departure, report_stay
 from vastskyd.manager.rules.attachment.move_state import (
     extended_delay_s,
     failed_attempt,
@@ -100,7 +108,9 @@ def fail_over(context: PlanningContext) -> None:
 def _is_led(context: PlanningContext, volume: Volume) -> bool:
     """Returns whether the volume is fenced only together with its main volume."""
     main = main_of(context.records, volume)
-    if main is None or (volume.shared and _wanted_attachment(main) is None):
+    if main is None or (
+        volume.shared and not (_wanted_attachment(main) and has_standby(context, main))
+    ):
         return False
     return is_with_main(context.records, volume)
 
@@ -146,10 +156,10 @@ def follow_moves(context: PlanningContext) -> None:
         if on is None or not may_judge or leader_of(context.records, volume):
             continue
         if not _needs_watching(context, volume, on):
-            if on.history.attempts and has_arrived(context, volume):
+            if on.history.has_failures and has_arrived(context, volume):
                 recovering.add(volume.id)
                 if context.condition_lasted_s(volume.id, _STABLE) >= STABLE_S:
-                    update_history(context, volume, attempts=())
+                    forget_failures(context, volume)
             continue
         watched.update(e.id for e in (volume, *led_followers(context.records, volume)))
         if on.state is AttachmentState.DETACHING:
@@ -273,7 +283,7 @@ def _report_failure(
     legs fail a maintenance only if the volume has services."""
     message = f"volume {volume.name} does not run on {on.head}: {cause.message}"
     if head:
-        message += f"; it {'returns' if head == volume.moved_from else 'moves'} to {head}"
+        message += f"; {head} is tried {'again' if head == volume.moved_from else 'next'}"
     hint = (
         f"`vastskyctl volume show {volume.name}` shows its state"
         if head
@@ -282,7 +292,9 @@ def _report_failure(
     error = from_code(
         cause.code, message, lost_legs_hint(context, volume, on) or cause.hint or hint
     )
-    fail_move(context, volume, error)
+    _fail_attach_jobs(context, volume, error)
+    if head is None:
+        report_stay(context, volume, message)
     is_final = head is None and failed_attempt(on) is None
     if is_final and volume.moved_from and (volume.serving or not waits_for_legs(context, volume)):
         context.fail_jobs(volume.moved_from, error, JobKind.MAINTAIN)
@@ -293,9 +305,12 @@ def _redirect(context: PlanningContext, volume: Volume, head: NodeId, cause: Vas
         return
     if head == volume.moved_from:
         keep_on(context, head, volume, f"it did not run on {on.head}: {cause.message}")
-    overdue = replace(on, due_s=context.wall_s, origin=on.origin if on.is_in_transit else on.head)
+    history = replace(on.history, fault=cause.message[:ERROR_LENGTH_MAX])
+    origin = on.origin if on.is_in_transit else on.head
+    overdue = replace(on, due_s=context.wall_s, origin=origin, history=history)
     if on.fences or not context.node_status[on.head].online:
         attach_on(context, replace(volume, attachment=overdue), head, "which cannot attach it")
+        report_departure(context, volume, overdue, head)
     else:
         begin_detach(context, volume, overdue, then=head)
 
@@ -310,6 +325,7 @@ def _follow_departure(context: PlanningContext, volume: Volume, on: Attachment) 
     is_unused = attempt and not attempt.had_device and on.head not in staying_users(volume)
     if is_unused and (head := destination(context, volume, Vacancy.LOST)):
         attach_on(context, volume, head, "which does not release it")
+        report_departure(context, volume, on, head)
         return
     message = f"volume {volume.name} has not moved: its head {on.head}"
     hint = f"wait for it, or run `vastskyctl volume failover {volume.name} {on.then}`"
@@ -342,6 +358,7 @@ def continue_move(context: PlanningContext, volume: Volume, old: Attachment) -> 
         fail_move(context, volume, UnreachableError(message))
     free = replace(with_unclean_head(context, volume), attachment=None)
     attach_on(context, free, head, after=old)
+    report_departure(context, volume, old, head)
 
 
 def refuse_move(context: PlanningContext, volume: Volume, on: Attachment, users: str) -> None:
@@ -349,9 +366,13 @@ def refuse_move(context: PlanningContext, volume: Volume, on: Attachment, users:
     if volume.shared or context.running_jobs(JobKind.ATTACH, subject=volume.id):
         message = f"volume {volume.name} stays on {on.head}, where it is in use: {users}"
         fail_move(context, volume, BusyError(message, hint="close it, and repeat the command"))
+    elif fault := on.history.fault:
+        message = f"volume {volume.name} does not run on {on.head}: {fault}"
+        report_stay(context, volume, f"{message}; it cannot move, because it is in use: {users}")
     if not (on.is_in_transit or leader_of(context.records, volume)):
         return
-    update_history(context, context.records.volumes[volume.id], refused_s=context.wall_s)
+    refusal = {"refused_s": context.wall_s, "refused_by": users[:ERROR_LENGTH_MAX], "fault": ""}
+    update_history(context, context.records.volumes[volume.id], **refusal)
     if volume.moved_from and volume.moved_from != on.head and on.history.refused_s is None:
         message = f"volume {volume.name} does not run on {on.head}, and is in use there: {users}"
         hint = f"close it, and run `vastskyctl volume move {volume.name} HEAD`"
@@ -359,6 +380,10 @@ def refuse_move(context: PlanningContext, volume: Volume, on: Attachment, users:
 
 
 def fail_move(context: PlanningContext, volume: Volume, error: VastskyError) -> None:
+    _fail_attach_jobs(context, volume, error)
+    context.event(Severity.WARNING, "move-failed", volume.id, error.message)
+
+
+def _fail_attach_jobs(context: PlanningContext, volume: Volume, error: VastskyError) -> None:
     for each in (volume, *led_followers(context.records, volume)):
         context.fail_jobs(each.id, error, JobKind.ATTACH)
-    context.event(Severity.WARNING, "move-failed", volume.id, error.message)

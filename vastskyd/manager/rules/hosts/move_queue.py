@@ -4,6 +4,7 @@ Simultaneous moves slow each other down, so shares and object stores move one at
 volumes follow together, because one application may need several of them.
 """
 
+from collections import defaultdict
 from collections.abc import Iterator
 
 from vastskyd.manager.rules.attachment.hand_over_checks import hand_over_obstacle, quorum_obstacle
@@ -23,7 +24,7 @@ from vastskyd.manager.state.waits import Lack, Obstacle
 from vastskyd.model.cluster.disks import SERVING
 from vastskyd.model.cluster.maintenance import Maintenance, is_departing
 from vastskyd.model.cluster.records import AttachmentState, Node, Volume
-from vastskyd.model.ids import ExtentId, VolumeId
+from vastskyd.model.ids import ExtentId, NodeId, VolumeId
 from vastskyd.model.state.quorum import recovery_set, spare_legs
 from vastskyd.model.state.reported_state import LegCondition
 from vastskyd.model.times import has_passed
@@ -118,6 +119,8 @@ def moves_of(context: PlanningContext, node: Node) -> Iterator[tuple[Volume, Mov
 def awaited_moves(context: PlanningContext, node: Node, plan: Maintenance) -> Iterator[str]:
     """Yields the moves for which the host must stay on. A new head may need its legs, and a volume
     may have to return."""
+    moving, starting = defaultdict[NodeId, list[str]](list), defaultdict[NodeId, list[str]](list)
+    requested: list[tuple[Volume, NodeId]] = []
     for volume, (_, target, phase, planned) in moves_of(context, node):
         if (
             phase is MovePhase.ARRIVING
@@ -127,13 +130,31 @@ def awaited_moves(context: PlanningContext, node: Node, plan: Maintenance) -> It
         ):
             continue
         if phase is MovePhase.REQUESTED and target != node.id:
-            why = hand_over_obstacle(context, volume, target)
-            yield Lack(f"volume {volume.name} waits to move to {target}{why and ': '}{why}")
+            requested.append((volume, target))
         elif phase is MovePhase.LEAVING or (phase is MovePhase.ARRIVING and volume.shared):
-            yield Obstacle(f"volume {volume.name} is moving to {target}")
+            moving[target].append(volume.name)
         elif phase is MovePhase.ARRIVING and not (plan.forced or plan.shutting_down):
-            yield Obstacle(f"waiting for {volume.name} to start on {target}")
+            starting[target].append(volume.name)
+    yield from _describe_hand_overs(context, requested)
+    for target, names in sorted(moving.items()):
+        yield Obstacle(f"{_subject(names, 'is', 'are')} moving to {target}")
+    for target, names in sorted(starting.items()):
+        yield Obstacle(f"waiting for {list_names(names)} to start on {target}")
     yield from _describe_queue(context, node, plan)
+
+
+def _subject(names: list[str], singular: str, plural: str) -> str:
+    return f"volumes {list_names(names)} {plural}" if names[1:] else f"volume {names[0]} {singular}"
+
+
+def _describe_hand_overs(
+    context: PlanningContext, requested: list[tuple[Volume, NodeId]]
+) -> Iterator[str]:
+    names = defaultdict[tuple[NodeId, str], list[str]](list)
+    for volume, target in requested:
+        names[target, hand_over_obstacle(context, volume, target)].append(volume.name)
+    for (target, why), waiting in sorted(names.items()):
+        yield Lack(f"{_subject(waiting, 'waits', 'wait')} to move to {target}{why and ': '}{why}")
 
 
 def _describe_queue(context: PlanningContext, node: Node, plan: Maintenance) -> Iterator[str]:

@@ -385,18 +385,17 @@ def ready_message(context: PlanningContext, node: Node, plan: Maintenance) -> st
 
 
 def _consequences(context: PlanningContext, node: Node, plan: Maintenance) -> Iterator[str]:
-    attached = [
-        f"{volume.name} ({users})" if (users := plan.stays.get(volume.id)) else volume.name
-        for volume in attached_to(context, node)
-        if volume.user_attachment()
-    ]
-    attached += [
+    own = [volume for volume in attached_to(context, node) if volume.user_attachment()]
+    explained = [f"{each.name} ({why})" for each in own if (why := plan.stays.get(each.id))]
+    others = [each.name for each in own if not plan.stays.get(each.id)]
+    others += [
         f"{volume.name} (through {volume.attachment.head})"
         for volume in used_on(context, node)
         if volume.attachment and volume.attachment.head != node.id
     ]
-    if attached:
-        yield f"Still attached there: {', '.join(attached)}"
+    if explained or others:
+        lists = filter(None, (list_names(explained), list_names(others)))
+        yield f"Still attached there: {', '.join(lists)}"
     if kept := [each.name for each in attached_to(context, node) if each.id in plan.stays]:
         for head, names in sorted(moved_away(context, node.id).items()):
             yield f"Moved to {head}: {list_names(names)}"
