@@ -1,4 +1,7 @@
-"""Enumerates the cause of a move, the kind of volume, and the fault of the first standby head."""
+"""Enumerates the cause of a move, the kind of volume, and the fault of the first standby head.
+
+For an application of several volumes, it also enumerates the member that has the fault.
+"""
 
 import asyncio
 from itertools import product
@@ -6,6 +9,16 @@ from itertools import product
 import pytest
 
 from tests.sim.cluster import SimCluster
+from tests.sim.fixtures.applications import WebSite, until_served
+from tests.sim.fixtures.groups import (
+    MEMBERS,
+    array_fault,
+    assert_settled,
+    group_head,
+    start_group,
+    until_group_on,
+    watched_members,  # noqa: F401
+)
 from tests.sim.fixtures.hosts import maintain, shut_down
 from tests.sim.fixtures.moves import (
     FIRST,
@@ -22,7 +35,7 @@ from tests.sim.fixtures.moves import (
     until_on,
     volumes,
 )
-from tests.sim.served import kernel_of, problem_kinds
+from tests.sim.served import kernel_of, problem_kinds, steps_on
 from tests.sim.shapes import simulated
 from tests.tiers import long_except
 from vastskyd.model.api import requests
@@ -171,3 +184,137 @@ async def test_move_ends_with_a_running_service(
         assert max(epochs(cluster)) == max(before) + 1
     if cause not in ("crash", "shutdown", "failover"):
         assert "head-fenced" not in await cluster.events()
+
+
+# --- applications of several volumes ------------------------------------------------------
+
+OF_HOSTS = ("none", "port", "carrier")
+OF_MEMBERS = ("array", "service", "crash-loop", "brief", "replay", "all-heads", "file-system")
+RECOVERY_S = 60.0
+
+
+def applies_to_member(cause: str, member: str, fault: str) -> bool:
+    """`relapse` is a fault of the same member."""
+    if member == "raw":
+        return cause != "relapse" and fault in ("array", "brief", "replay", "all-heads")
+    if fault in (*OF_HOSTS, "recovery"):
+        return member == "v" or (cause, fault) == ("relapse", "none")
+    if fault == "crash-loop":
+        return member != "wal"
+    return (cause, fault) != ("relapse", "file-system")
+
+
+def cells_of(members: tuple[str, ...], faults: tuple[str, ...]) -> list[tuple[str, str, str]]:
+    return [cell for cell in product(CAUSES, members, faults) if applies_to_member(*cell)]
+
+
+async def fail_member_briefly(cluster: SimCluster, member: str) -> None:
+    array_fault(cluster, FIRST, member, Fault(FaultKind.FAIL))
+    await cluster.until("it arrives", 300, lambda: cluster.owner(member) == FIRST)
+    await asyncio.sleep(3)
+    cluster.world.plan.clear()
+
+
+def break_member(cluster: SimCluster, head: str, member: str) -> None:
+    kernel_of(cluster, head).unservable.add(cluster.state_of(member).id)
+    steps_on(cluster, head, member).running = False
+
+
+async def keep_member_crashing(cluster: SimCluster, member: str) -> None:
+    for _ in range(1800):
+        await asyncio.sleep(2)
+        steps_on(cluster, FIRST, member).running = False
+
+
+async def begin_with_fault(cluster: SimCluster, cause: str, member: str, fault: str) -> Job | None:
+    match fault:
+        case "array" | "all-heads":
+            for head in HEADS if fault == "all-heads" else [FIRST]:
+                array_fault(cluster, head, member, Fault(FaultKind.FAIL))
+        case "service":
+            break_member(cluster, FIRST, member)
+        case "crash-loop":
+            cluster.spawn(keep_member_crashing(cluster, member))
+        case "brief":
+            cluster.spawn(fail_member_briefly(cluster, member))
+        case "replay":
+            array_fault(cluster, FIRST, member, Fault(FaultKind.DELAY, SLOW_S))
+        case "file-system":
+            for head in HEADS:
+                kernel_of(cluster, head).needs_fsck.add(cluster.state_of(member).id)
+        case _:
+            inject(cluster, fault)
+    await asyncio.sleep(10 if fault == "carrier" else 0)
+    if cause != "relapse":
+        return await begin(cluster, cause)
+    break_member(cluster, SOURCE, member)
+    return None
+
+
+@pytest.mark.parametrize(
+    ("cause", "member", "fault"),
+    long_except(
+        cells_of(MEMBERS, (*OF_HOSTS, *OF_MEMBERS, "recovery")),
+        ("crash", "raw", "array"),
+        ("maintenance", "wal", "service"),
+    ),
+)
+@simulated(three_hosts)
+async def test_group_moves_like_one_volume(
+    cluster: SimCluster, cause: str, member: str, fault: str
+) -> None:
+    await start_group(cluster)
+    before = epochs(cluster)
+    job = await begin_with_fault(cluster, cause, member, fault)
+    if fault in EVERYWHERE:
+        is_planned = cause in ("move", "maintenance")
+        await comes_to_rest(
+            cluster, job, len(HEADS) + 1 if fault == "all-heads" else 1 + is_planned
+        )
+        assert len({cluster.owner(name) for name in MEMBERS}) == 1
+        return
+    head = FIRST if fault in FALSE_ALARMS else SOURCE if cause == "move" else SECOND
+    within_s = 2 * SLOW_S + 120 if fault in ("replay", "recovery") else 300
+    if job is not None:
+        job = await asyncio.wait_for(cluster.job(job), within_s)
+        is_done = head == FIRST or cause == "maintenance"
+        assert job.state is (JobState.DONE if is_done else JobState.FAILED), job.message
+        assert not is_done or group_head(cluster) == head
+    await until_group_on(cluster, head, within_s)
+    await assert_settled(cluster, head)
+    if fault in FALSE_ALARMS:
+        assert epochs(cluster) == [each + 1 for each in before]
+    if cause not in ("crash", "shutdown", "failover"):
+        assert "head-fenced" not in await cluster.events()
+
+
+@pytest.mark.parametrize(
+    ("cause", "member", "fault"),
+    long_except(
+        [
+            (cause, member, fault)
+            for cause, member, fault in cells_of(
+                ("v", "web"), (*OF_HOSTS, "array", "service", "brief")
+            )
+            if (cause, member) != ("relapse", "web")
+        ],
+        ("crash", "v", "service"),
+    ),
+)
+@simulated(three_hosts)
+async def test_service_ends_beside_the_database_that_it_needs(
+    cluster: SimCluster, cause: str, member: str, fault: str
+) -> None:
+    """The commands name the database. It does not leave a head because `web` fails there."""
+    await WebSite(cluster, RECOVERY_S).start()
+    await begin_with_fault(cluster, cause, member, fault)
+    is_harmless = fault in FALSE_ALARMS or member == "web"
+    head = FIRST if is_harmless else SOURCE if cause == "move" else SECOND
+    if member == "web" and fault not in FALSE_ALARMS:
+        await asyncio.sleep(480)
+        assert cluster.owner("web") == head
+        assert {"service-failed", "volume-unavailable"} & set(await problem_kinds(cluster))
+        cluster.world.plan.clear()
+        kernel_of(cluster, FIRST).unservable.clear()
+    await asyncio.sleep(20)
+    await until_served(cluster, head, "v", "web", within_s=360)
