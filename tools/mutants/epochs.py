@@ -174,7 +174,7 @@ MUTANTS = (
     mutant(
         "fence-unfenced-for-one-leg",
         "a volume whose last head could not be fenced is detached with fewer legs fenced",
-        "vastskyd/manager/rules/attachment/states.py",
+        "vastskyd/manager/rules/attachment/detaches.py",
         (" or not missing_quorum(context, volume, attachment):", " or True:"),
         f"{_MOVES}::test_volume_is_detached_once_a_recovery_quorum_is_fenced",
     ),

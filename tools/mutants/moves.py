@@ -96,7 +96,7 @@ MUTANTS = (
     mutant(
         "group-leaves-busy-follower",
         "a main volume moves on although a follower is in use",
-        _STATES,
+        "vastskyd/manager/rules/attachment/detaches.py",
         (" and release_followers(context, volume, attachment)", ""),
         f"{_GROUPS}follower_in_use_keeps_the_group[move-wal]",
     ),

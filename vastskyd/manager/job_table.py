@@ -9,7 +9,7 @@ from vastskyd.manager.commands.nodes import follow_node, node_progress
 from vastskyd.manager.commands.replacement import follow_replacement
 from vastskyd.manager.derived import job_progress as progress
 from vastskyd.manager.derived.job_progress import of_volume
-from vastskyd.manager.rules.attachment.states import refuse_detach
+from vastskyd.manager.rules.attachment.detaches import refuse_detach
 from vastskyd.manager.rules.hosts.disk_retirement import (
     cancel_retirement,
     follow_retirement,

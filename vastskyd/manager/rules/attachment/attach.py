@@ -141,6 +141,13 @@ def with_unclean_head(context: PlanningContext, volume: Volume) -> Volume:
     return msgspec.structs.replace(volume, unclean_heads=_lost_by(volume, on.head).unclean_heads)
 
 
+def set_state(
+    context: PlanningContext, volume: Volume, attachment: Attachment, state: AttachmentState
+) -> None:
+    changed = msgspec.structs.replace(attachment, state=state, since_s=context.wall_s)
+    context.records.update(volume, attachment=changed)
+
+
 def with_boot_id(context: PlanningContext, attachment: Attachment) -> Attachment:
     report = context.node_status[attachment.head].report
     return msgspec.structs.replace(attachment, boot_id="" if report is None else report.boot_id)
