@@ -63,6 +63,7 @@ ASSUMED = {
                   "snapshot create --atomic": "volume create db 1G; volume create log 1G",
                   "volume attach": "snapshot create data@monday"},
     "thin-provisioning": {"volume detach": "volume attach data"},
+    "virtual-machines": {"volume set vm1-data": "volume create vm1-data 1G --for-guest --shared"},
     "volumes": {"": "volume create old 1G"},
 }  # fmt: skip
 

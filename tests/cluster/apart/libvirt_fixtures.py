@@ -71,10 +71,10 @@ def keeps_writing(host: Guest) -> list[int]:
     return acknowledged(host)
 
 
-def settles_on(cluster: Cluster, host: str) -> None:
+def settles_on(cluster: Cluster, host: str, volume: str = "vm") -> None:
     def is_settled() -> bool:
-        view = cluster.volume("vm")
+        view = cluster.volume(volume)
         users = [(user.node, user.state) for user in view.users]
         return (view.head, users) == (host, [(host, "attached")])
 
-    eventually(f"only {host} has the volume", is_settled, 300)
+    eventually(f"only {host} has {volume}", is_settled, 300)

@@ -1,4 +1,5 @@
-"""The guide's automatic restart, with a guest that verifies its disk. All tests need the first."""
+"""The guide's automatic restart, with a guest that verifies the first of its two disks. All tests
+need the first."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -31,16 +32,26 @@ from tools.lab.guest import Guest
 pytestmark = pytest.mark.lab
 
 RECIPE = Recipe("virtual-machines.md", "Automatic restart", {"vm1": "vm", "+ssh": "+tcp"})
+DISKS = ("vm", "vm-data")
+SECOND_DISK = """\
+    <disk type='block' device='disk'>
+      <driver name='qemu' type='raw' cache='none'/>
+      <source dev='/dev/vastsky/vm-data'/>
+      <target dev='vdb' bus='virtio'/>
+    </disk>
+"""
 
 
 @pytest.fixture(scope="module")
 def cluster(debs: tuple[Path, ...], tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     with hosts_for("libvirt", with_hook(debs), generous=True) as made:
-        made.ctl(f"volume create vm 32M --for-guest --shared --attach {FIRST}", LIMIT_S)
+        for disk in DISKS:
+            made.ctl(f"volume create {disk} 32M --for-guest --shared --attach {FIRST}", LIMIT_S)
         made[FIRST].put("/root/image", boot_sector(tmp_path_factory.mktemp("writer")))
         made[FIRST].run("dd if=/root/image of=/dev/vastsky/vm conv=fsync,nocreat", LIMIT_S)
+        domain = DOMAIN.replace("</disk>\n", f"</disk>\n{SECOND_DISK}")
         for name in BOTH:
-            made[name].put("/root/vm.xml", DOMAIN.encode())
+            made[name].put("/root/vm.xml", domain.encode())
         made.lab.each(lambda guest: guest.run(CONFIGURE, LIMIT_S), BOTH)
         virsh(made[SECOND], "undefine vm")
         virsh(made[FIRST], "start vm")
@@ -57,9 +68,15 @@ def is_off(host: Guest) -> bool:
     return virsh(host, "domstate vm").stdout.strip() == "shut off"
 
 
+def disks_settle_on(cluster: Cluster, host: str) -> None:
+    for disk in DISKS:
+        settles_on(cluster, host, disk)
+
+
 def head_and_standby(cluster: Cluster) -> tuple[Guest, Guest]:
     cluster.await_managers()
-    cluster.healthy("vm")
+    for disk in DISKS:
+        cluster.healthy(disk)
     head = cluster.volume("vm").head
     (standby,) = set(BOTH) - {head}
     cluster[standby].run(f"rm -f {LOG}")
@@ -75,13 +92,14 @@ def first_write(host: Guest) -> int:
 def test_the_recipe_does_not_disturb_the_guest(cluster: Cluster) -> None:
     RECIPE.follow(cluster, 1, 2)
     cluster.lab.run("sync", LIMIT_S)
+    assert cluster.volume("vm").followers == ("vm-data",)
     assert first_write(cluster[FIRST]) == 1
     assert is_off(cluster[SECOND])
 
 
 def test_the_guest_still_migrates(cluster: Cluster) -> None:
     RECIPE.follow(cluster, 3)
-    settles_on(cluster, SECOND)
+    disks_settle_on(cluster, SECOND)
     assert first_write(cluster[SECOND]) - acknowledged(cluster[FIRST])[-1] in (1, 2)
     assert "migrated" in virsh(cluster[SECOND], "domstate vm --reason").stdout
     assert is_off(cluster[FIRST])
@@ -99,7 +117,7 @@ def test_an_isolated_guest_does_not_write_beside_its_successor(cluster: Cluster)
             head.restore(network)
     eventually("the isolated guest is killed", lambda: is_off(head), 90)
     assert acknowledged(head)[-1] < first
-    settles_on(cluster, standby.name)
+    disks_settle_on(cluster, standby.name)
     keeps_writing(standby)
 
 
@@ -112,6 +130,7 @@ def test_the_guest_returns_after_a_power_cut(cluster: Cluster) -> None:
     finally:
         cluster.power_on(head.name)
     cluster.online()
+    disks_settle_on(cluster, standby.name)
     cluster.healthy("vm")
     assert is_off(head)
     keeps_writing(standby)
@@ -120,7 +139,8 @@ def test_the_guest_returns_after_a_power_cut(cluster: Cluster) -> None:
 def test_a_stopped_guest_stays_off_until_it_is_started(cluster: Cluster) -> None:
     head, standby = head_and_standby(cluster)
     virsh(head, "destroy vm")
-    cluster.detached("vm")
+    for disk in DISKS:
+        cluster.detached(disk)
     virsh(standby, "start vm")
     assert first_write(standby) > acknowledged(head)[-1]
     assert is_off(head)
@@ -130,7 +150,8 @@ def test_a_stopped_guest_stays_off_until_it_is_started(cluster: Cluster) -> None
 def test_saved_memory_is_not_restored_automatically(cluster: Cluster) -> None:
     head, _ = head_and_standby(cluster)
     virsh(head, "managedsave vm")
-    cluster.detached("vm")
+    for disk in DISKS:
+        cluster.detached(disk)
     head.run("vastskyctl volume attach vm", LIMIT_S)
     eventually("the guest runs", lambda: "running" in virsh(head, "domstate vm").stdout, 90)
     assert "booted" in virsh(head, "domstate vm --reason").stdout
