@@ -63,14 +63,15 @@ AREAS = {
         " vastsky-mount@ vastsky-net@ vastsky-address@ vastsky-leases vastsky-trim@"
         " needs.py readiness.py checklists.py standby_checks.py standby_heads.py",
         "/test_share_ /test_shares_ /test_serve_ /test_standby_heads_ /test_recipe_compose_"
-        " /test_recipe_postgresql_ /test_stock_services_",
+        " /test_recipe_postgresql_ /test_stock_services_ /test_groups_lab",
     ),
+    "groups": Area("groups/ followers.py", "/test_groups_lab /test_recipe_libvirt_"),
     "shared": Area(
         "uses.py use_ hand_over.py",
         "kernel[dm] kernel[transports] /test_shared_volumes_",
     ),
     "objects": Area("object store_ stores.py vastsky-gateway@ vastsky-index@", "/test_objects_"),
-    "backups": Area("backup", "/test_backups_ /test_standby_"),
+    "backups": Area("backup", "/test_backups_ /test_standby_ /test_groups_lab"),
     "csi": Area("vastskyd/drivers/ packaging/csi/", "/test_csi_"),
     "libvirt": Area("vastskyd/drivers/ libvirt", "/test_libvirt_ /test_recipe_libvirt_"),
     "disks": Area(

@@ -48,6 +48,7 @@ FEATURES = {
 RPM = "../packages/test_rpm_lab.py"
 
 PROCEDURES = [
+    "apart/test_groups_lab.py",
     "apart/test_readme_clients_lab.py",
     "apart/test_readme_managers_lab.py",
     "apart/test_readme_recovery_lab.py",
