@@ -3,6 +3,7 @@
 import pytest
 
 from tests.stories.site_fixtures import MOUNT, story
+from vastskyd.cli.commands.volume import serve
 
 WAL, OWN_PATH = "/srv/vastsky/wal", "/var/lib/wal"
 
@@ -98,3 +99,17 @@ async def test_the_unit_runs_while_a_shell_keeps_its_follower_busy(site):
         assert "wal" in await site.refused("volume move db n2")
         await site.reaches("serving", "n1")
     assert log(site.n1)[-1] == "start"
+
+
+@story
+async def test_the_command_names_the_follower_that_the_unit_waits_for(site, monkeypatch):
+    monkeypatch.setattr(serve, "_QUIET_S", 0.0)
+    site.install("db.service", logging_to(WAL))
+    await site.serve()
+    await site.run("volume create wal 64M --follow db")
+    await site.refused("volume serve wal --mount")
+    refused = await site.refused("volume serve db --mount --unit db.service")
+    assert "db is not served on n1: volume wal: the volume has no file system" in refused
+    await site.run("volume serve wal --mount --mkfs")
+    await site.reaches("serving", "n1")
+    assert log(site.n1) == ["start"]

@@ -137,7 +137,7 @@ def _mount(client: Client, request: requests.ServeMount, *, wait: bool) -> None:
                 hint=f"it has its previous settings again, and its state is {service.state}",
             )
         if wait:
-            _check_started(view, service)
+            _check_started(client, view, service)
     finally:
         if wants_json():
             print_json(service)
@@ -161,6 +161,8 @@ def _await_start(
                 f" without this check for data, run `vastskyctl volume set {view.name}"
                 " --no-protect`, repeat this command, and protect it again"
             )
+        if time.monotonic() >= began_s + _QUIET_S and _follower_problem(client, view):
+            break
         time.sleep(_PAUSE_S)
         view, service = _service(client, view.id)
     return view, service
@@ -175,7 +177,17 @@ def _service(client: Client, volume: str) -> tuple[views.VolumeView, views.Servi
     return view, view.service
 
 
-def _check_started(view: views.VolumeView, service: views.ServiceView) -> None:
+def _follower_problem(client: Client, view: views.VolumeView) -> str:
+    """Describes a follower whose failure keeps the volume's units from starting."""
+    for name in view.followers if view.service and view.service.units else ():
+        request = requests.ListVolumes(volume=name, brief=True)
+        service = client.ask(request, views.VolumeList).volumes[0].service
+        if service is not None and service.state is ServiceState.FAILED:
+            return f"volume {name}: {service.problem}"
+    return ""
+
+
+def _check_started(client: Client, view: views.VolumeView, service: views.ServiceView) -> None:
     """Raises an error unless the services run, or the volume is detached."""
     message = f"volume {view.name} is not served on {view.head}"
     hint = (
@@ -183,6 +195,8 @@ def _check_started(view: views.VolumeView, service: views.ServiceView) -> None:
     )
     if service.state is ServiceState.FAILED:
         raise FailedError(f"{message}: {service.problem}", hint=hint)
+    if service.state is ServiceState.STARTING and (problem := _follower_problem(client, view)):
+        raise FailedError(f"{message}: {problem}", hint=hint)
     if service.state not in (ServiceState.SERVING, ServiceState.STOPPED):
         raise BusyError(f"{message} yet: its state is {service.state}", hint=hint)
 
