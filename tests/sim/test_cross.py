@@ -69,6 +69,7 @@ LONG_SAMPLE = {
     "three-hosts-two-copies/lost-block/compact": REFUSED,
     "three-hosts-two-copies/split-brain/compact": REFUSED,
     "two-hosts/healthy/snapshot-group": DONE,
+    "two-hosts/host-down-with-mount/follow": DONE,
     "two-hosts/mounted/compact": DONE,
     "two-hosts/mounted/replace-head": DONE,
     "three-managers/host-down/stop-cluster": DONE,

@@ -361,3 +361,38 @@ def test_guest_starts_where_its_disk_appears(run: Run, shared: bool) -> None:
         assert not hosts_with(cluster)
 
     run(body, shared=shared)
+
+
+@SHARING
+def test_a_group_starts_elsewhere_whatever_the_order_of_its_disks(run: Run, shared: bool) -> None:
+    async def body(cluster: SimCluster, single: Guest) -> None:
+        await create(cluster, "log", shared=shared, follow="v")
+        guest = Guest(cluster, single.root, disk("log") + disk("v"))
+        first, second = cluster.heads[:2]
+        await guest.hook(first, "prepare")  # as after a reboot: attached, but not in use
+        await guest.start(second)
+        await verify(cluster, guest)
+        assert hosts_with(cluster) == hosts_with(cluster, "log") == {second}
+        for volume in guest.domain.volumes:
+            cluster.world.hosts[second].unmount(volume, guest.domain.name)
+        await guest.hook(second, "release", "shutdown")
+        assert hosts_with(cluster) == hosts_with(cluster, "log") == set()
+
+    run(body, shared=shared)
+
+
+def test_an_idle_follower_is_taken_from_another_host(run: Run) -> None:
+    async def body(cluster: SimCluster, single: Guest) -> None:
+        await create(cluster, "log", shared=False, follow="v")
+        guest = Guest(cluster, single.root, disk("v") + disk("log"))
+        first, second = cluster.heads[:2]
+        await cluster.attach("log", first)
+        cluster.world.hosts[first].mount("log", "import")
+        with pytest.raises(BusyError, match="log"):
+            await guest.start(second)
+        cluster.world.hosts[first].unmount("log", "import")
+        await guest.start(second)
+        await verify(cluster, guest)
+        assert hosts_with(cluster, "log") == {second}
+
+    run(body, shared=False)

@@ -173,6 +173,8 @@ async def _claim(
             await _take_from(host, view, node, state, deadline_s, takeover)
         elif takeover.if_shared and state != "attached":
             revoke |= await _is_dead(host, node, takeover)
+    if not (view.shared or view.head == me):
+        await _take_followers(host, view, me, deadline_s, takeover)
     request = requests.AttachVolume(volume=view.id, head=me, also=also, revoke=revoke)
     try:
         job = await _start(host, request)
@@ -181,6 +183,17 @@ async def _claim(
     await finish(host, job, deadline_s)
     if not host.has_device(view.name):
         raise _NotYetError("its device has not appeared")
+
+
+async def _take_followers(
+    host: Host, main: views.VolumeView, me: str, deadline_s: float, takeover: Takeover
+) -> None:
+    """A follower that was attached alone on another host would hold up its main volume."""
+    for name in main.followers:
+        view = await _view(host, name)
+        for node, state in holders_of(view).items():
+            if node != me:
+                await _take_from(host, view, node, state, deadline_s, takeover)
 
 
 def holders_of(view: views.VolumeView) -> dict[str, str]:

@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from tests.sim import backups, moves, stores
-from tests.sim.cross.scenario import IQN, SETTLE_S, Scenario, Setup
+from tests.sim.cross.scenario import IQN, SETTLE_S, SETUPS, Scenario, Setup
 from tests.sim.encryption import contents_of
 from tests.sim.invariants import possible_values
 from tests.sim.shares import add_user, new_share, served
@@ -301,6 +301,25 @@ class Protect(Operation):
     async def completed(self, job: Job | None) -> None:
         with pytest.raises(ConflictError, match="is protected"):
             await self.cluster.ask(requests.DeleteVolume(volume=self.scenario.name))
+
+
+class Follow(Operation):
+    @classmethod
+    def applies(cls, setup: Setup, *, without_other: bool) -> bool:
+        return setup is SETUPS["two-hosts"]  # layouts and sizes do not matter
+
+    def impossible(self) -> str:
+        return "is served over iSCSI"
+
+    async def prepare(self) -> None:
+        await self.cluster.create("log", 8 * MIB)
+
+    async def start(self) -> None:
+        await self.cluster.ask(requests.SetFollow(volume="log", main=self.scenario.name))
+
+    async def completed(self, job: Job | None) -> None:
+        assert (await self.cluster.volume(self.scenario.name)).followers == ("log",)
+        await self.cluster.ask(requests.SetFollow(volume="log", main=""))
 
 
 class CloneWithPolicy(Clone):
@@ -852,6 +871,7 @@ OPERATIONS: dict[str, type[Operation]] = {
     "load": MeasureLoad,
     "import": Import,
     "protect": Protect,
+    "follow": Follow,
     "policy": CloneWithPolicy,
     "backup": BackUp,
     "restore": Restore,
