@@ -92,6 +92,7 @@ def test_a_whole_group_is_deleted_in_any_order(run: Run, cluster: FakeCluster) -
 
     add_group(cluster)
     cluster.refuse = refuse
+    assert run("volume", "delete", "db", "wal", "--dry-run").exit_code == 0
     with Terminal("volume", "delete", "db", "wal") as terminal:
         terminal.read_until("Delete volumes wal, db")
         terminal.write("y\n")

@@ -96,7 +96,7 @@ async def test_a_member_has_no_other_owner(cluster: SimCluster, use: str, name: 
 async def test_only_the_main_volume_has_units(cluster: SimCluster) -> None:
     await group(cluster)
     await serve(cluster, "db", units=(UNIT,))
-    await serve(cluster, "wal", address=ADDRESS)
+    await serve(cluster, "wal", address=ADDRESS, host_network=True)
     units = r.ServeMount(volume="wal", units=(OTHER_UNIT,))
     await refused(cluster, units, "only a main volume can have units", "give them to the main")
     await cluster.ask(LEAVE)

@@ -55,13 +55,15 @@ def delete_all(
         validate_names(client, changes)
         followers = followers_among(client, names)
         changes = {name: changes[name] for name in (*followers, *changes)}
+        gone = {each.name for each in followers.values()}
         if not confirmed:
-            gone = {each.name for each in followers.values()}
             found = batch.each(changes, lambda name: _describe(client, name, changes[name], gone))
             _confirm(found)
             changes = {name: changes[name] for name in found}
         if not options.dry_run:
             changes = _delete_snapshots(client, changes, batch)
+        elif gone:
+            changes = {n: each for n, each in changes.items() if not _comes_last(client, n, gone)}
         if changes:
             start_jobs(client, changes, options, batch=batch)
             return
@@ -86,15 +88,21 @@ def _delete_snapshots(client: Client, changes: Changes, batch: Batch) -> Changes
     return {name: each for name, each in changes.items() if name not in snapshots}
 
 
+def _comes_last(client: Client, name: str, gone: set[str]) -> bool:
+    """Returns whether it is a main volume whose followers are all `gone` first. A dry run would
+    still find them."""
+    followers = ask_volume(client, name).followers if gone and "@" not in name else ()
+    return bool(followers) and gone.issuperset(followers)
+
+
 def _describe(client: Client, name: str, request: requests.ChangeRequest, gone: set[str]) -> str:
-    """Validates the request, and returns a description of its target for the prompt. The followers
-    in `gone` are deleted before it."""
+    """Validates the request, and returns a description of its target for the prompt."""
     if "@" in name:
         ask_snapshot(client, name)
         check_request(client, request)
         return name
     view = ask_volume(client, name)
-    if not (view.followers and gone.issuperset(view.followers)):
+    if not _comes_last(client, name, gone):
         check_request(client, request)
     parts = [f"its {view.service.kind} service"] if view.service else []
     if (count := len(view.snapshots)) and not getattr(request, "when_unused", False):
