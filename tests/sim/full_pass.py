@@ -1,5 +1,6 @@
 """Compares what the manager does with what it would do if it looked at all volumes each time."""
 
+import itertools
 import math
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
@@ -25,6 +26,7 @@ from vastskyd.model.protocol.patches import desired_after
 from vastskyd.model.state.desired_state import NodeDesiredState
 
 _fresh_indexes = Memo(Indexes)
+_tokens = itertools.count()
 
 
 @contextmanager
@@ -173,7 +175,7 @@ def _fresh_context(manager: Manager) -> PlanningContext:
         records=Transaction(manager._state),
         pending=PendingVolumes(),
         balancing=Balancing(next_s=math.inf),  # it works by the clock, also on volumes at rest
-        new_token="f".__mul__,
+        new_token=lambda digits: f"{next(_tokens) % 16**digits:f>{digits}x}",
         job_timers=dict(manager._job_timers),
         condition_timers=dict(manager._condition_timers),
         to_ping=set(),
