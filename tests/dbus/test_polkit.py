@@ -260,6 +260,7 @@ NAMED: list[tuple[Record, str]] = [
     (requests.RenameVolume(volume="data", name="new"), "data new"),
     (requests.CloneVolume(volume="data", name="new"), "data new"),
     (requests.RestoreBackup(backup="gone", name="new"), "new gone"),
+    (requests.RestoreBackup(backup="gone", name="new", followers=("a=b",)), "new gone a b"),
     (requests.RestoreBackup(backup=f"{ID}@1", name="new"), "new hr@1"),
     (requests.RestoreBackup(backup=REPLACED_ID, name="new"), f"new {REPLACED_ID}"),
     (requests.DeleteBackup(backup=f"{UNKNOWN_ID}@1"), f"{UNKNOWN_ID}@1"),
@@ -292,6 +293,46 @@ async def test_each_named_object_needs_the_permission(
         actions = method_for(type(request))[1].actions_for(request)
         asked = [details["name"] for _, _, details, _ in polkit.asked]
         assert asked == names.split() * len(actions)
+
+
+OF_THE_GROUP: list[tuple[Record, str]] = [
+    (requests.CreateSnapshot(volume="hr", name="s"), "hr empty"),
+    (requests.CreateSnapshot(volume="hr", name="s", alone=True), "hr"),
+    (requests.CreateSnapshotGroup(volumes=("data", "hr")), "data hr empty"),
+    (requests.CreateSnapshotGroup(volumes=("hr", "empty")), "hr empty"),
+    (requests.DeleteSnapshot(volume="hr", snapshot="s"), "hr empty"),
+    (requests.RollBackVolume(volume="hr", snapshot="s"), "hr empty"),
+    (requests.RollBackVolume(volume="hr", snapshot="s", alone=True), "hr"),
+    (requests.SetSnapshotSchedule(volume="hr", every_s=60.0), "hr empty"),
+    (requests.SetVolume(volume="hr", snapshot_every_s=60.0), "hr empty"),
+    (requests.CreateBackup(volume="hr"), "hr empty"),
+    (requests.SetBackupSchedule(volume="hr", every_s=300.0), "hr empty"),
+    (requests.UpdateStandby(volume="hr"), "hr empty"),
+    (requests.PromoteVolume(volume="hr"), "hr empty"),
+    (requests.ReplaceVolume(volume="data", replacement="hr"), "data hr empty"),
+]
+
+
+async def test_each_member_of_a_group_needs_the_permission(
+    bus: MessageBus, polkit: FakePolkit, cluster: FakeCluster
+) -> None:
+    cluster.volumes += (replace(cluster.volumes[0], id=ID, name="hr", followers=("empty",)),)
+    polkit.answer, polkit.denied_name = (True, False), "empty"
+    for request, names in OF_THE_GROUP:
+        polkit.asked = []
+        reply = await send(bus, request)
+        assert [details["name"] for _, _, details, _ in polkit.asked] == names.split(), request
+        assert (reply.error_name == DENIED) == ("empty" in names)
+
+
+async def test_followers_that_only_the_target_knows_are_left_alone(
+    bus: MessageBus, polkit: FakePolkit, cluster: FakeCluster
+) -> None:
+    polkit.answer = (True, False)
+    await send(bus, requests.RestoreBackup(backup="data", name="new"))
+    await send(bus, requests.DeleteBackup(backup="data@1"))
+    restore, delete = cluster.changes()
+    assert (restore.named_only, delete.alone) == (True, True)
 
 
 async def test_creating_a_follower_changes_its_main_volume(

@@ -95,10 +95,18 @@ async def test_a_replacement_leaves_its_own_group(cluster: SimCluster) -> None:
     await group(cluster)
     await create(cluster, "old")
     with pytest.raises(ConflictError, match="db is followed by wal"):
-        await cluster.ask(r.ReplaceVolume(volume="old", replacement="db"))
+        await cluster.ask(r.ReplaceVolume(volume="wal", replacement="db"))
     done = await cluster.ask(r.ReplaceVolume(volume="old", replacement="wal"))
     assert "volume wal no longer follows db" in done.warnings
     assert not await groups(cluster)
+
+
+@simulated(hosts)
+async def test_a_replacement_brings_its_followers(cluster: SimCluster) -> None:
+    await group(cluster)
+    await create(cluster, "old")
+    await cluster.ask(r.ReplaceVolume(volume="old", replacement="db"))
+    assert await groups(cluster) == {"old": ("", ("wal",)), "wal": ("old", ())}
 
 
 @simulated(hosts)

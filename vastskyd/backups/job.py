@@ -19,6 +19,7 @@ from typing import Final
 
 import msgspec
 
+from vastskyd.backups import groups
 from vastskyd.backups.comparison import Comparison
 from vastskyd.backups.selection import rivals, successors
 from vastskyd.backups.target import Target
@@ -44,6 +45,7 @@ from vastskyd.model.state.backup_state import (
     INPUT_FILE,
     STATUS_FILE,
     FoundBackup,
+    FoundFollower,
     RepositoryStatus,
     RunInput,
     RunStatus,
@@ -195,14 +197,20 @@ class BackupJob:
             base_content=f"{volume.id}.{work.base}" if work.base else "",
             scheduled=work.keep is not None,
             labels=volume.labels,
+            follows=work.follows,
+            followers=work.followers,
         )
         self._report(message=f"copying to {work.target}")
         backup = self._target.back_up(source, self._progress)
         self._set(backups=(_found(backup),), message="")
         if work.keep is not None:
             keep = Retention(**msgspec.structs.asdict(work.keep), lag_s=work.lag_s)
-            expire = partial(self._target.apply_retention, work.repository, keep)
-            self._tidy("removing old backups", expire)
+            self._tidy("removing old backups", partial(self._expire, keep))
+
+    def _expire(self, keep: Retention) -> None:
+        removed = self._target.apply_retention(self._work.repository, keep)
+        newest = {each.volume_id: each for each in removed if each.follows}
+        self._set(followers=tuple(FoundFollower(backup=_found(each)) for each in newest.values()))
 
     def _tidy(self, activity: str, act: Callable[[], object], *fatal: type[VastskyError]) -> None:
         """Performs a step whose failure becomes a remark, unless it is one of the `fatal` ones."""
@@ -217,15 +225,22 @@ class BackupJob:
             self._set(message="")
 
     def _find(self) -> None:
-        backup = self._target.find(self._work.selector, self._work.applied)
-        volume = None if self._work.update else _described(self._target.describe(backup))
-        self._set(backups=(_found(backup),), volume=volume)
+        work = self._work
+        latest = self._target.find(work.selector, work.applied)
+        chosen = [latest] if work.alone else self._target.instant(work.selector, latest)
+        backup, (main, *followers) = chosen[0], map(self._with_volume, chosen)
+        self._set(backups=(main.backup,), volume=main.volume, followers=tuple(followers))
+        self._set(message=groups.skipped_note(latest, backup))
         with suppress(DamagedError, DeniedError, NotFoundError):  # an id needs no catalog
             if self._work.update:
-                self._set(rivals=successors(self._target.entries(), backup))
+                self._set(rivals=successors(self._target.entries(), latest))
             elif name := self._work.name:
                 entries = self._target.entries()
                 self._set(rivals=rivals(entries, name, backup.volume_id, self._last_made_s))
+
+    def _with_volume(self, backup: Backup) -> FoundFollower:
+        volume = None if self._work.update else _described(self._target.describe(backup))
+        return FoundFollower(backup=_found(backup), volume=volume)
 
     def _last_made_s(self, volume_id: str) -> float:
         backups, unreadable = self._target.readable_backups(volume_id, "", self._work.target)
@@ -252,11 +267,20 @@ class BackupJob:
 
     def _delete(self) -> None:
         backup = self._target.find(self._work.selector)
-        self._target.delete(backup)
+        followers = [] if self._work.alone else groups.followers_of(backup, self._target.backups)
+        deleted = [backup, *followers]
+        for each in deleted:
+            self._target.delete(each)
         self._set(backups=(_found(backup),))
-        with suppress(VastskyError):  # the backup is deleted all the same
-            self._add(self._survey(backup.volume_id, backup.volume)[0])
-        self._tidy("freeing space", lambda: self._target.prune(backup.volume_id))
+        self._set(followers=tuple(FoundFollower(backup=_found(each)) for each in followers))
+        for each in deleted:
+            with suppress(VastskyError):  # the backup is deleted all the same
+                self._add(self._survey(each.volume_id, each.volume)[0])
+        self._tidy("freeing space", partial(self._prune, deleted))
+
+    def _prune(self, deleted: list[Backup]) -> None:
+        for each in deleted:
+            self._target.prune(each.volume_id)
 
     def _selected(self) -> dict[str, str]:
         """Returns the latest names of the volumes that the work selects, by id. A former name

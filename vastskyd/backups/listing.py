@@ -55,6 +55,7 @@ def backup_tags(
 ) -> tuple[str, ...]:
     """Returns restic's tags. `total_bytes` is the size of all files. After a read error, restic
     saves a snapshot without the file; the difference to its summary identifies such a snapshot."""
+    group = {"follows": source.follows, "followers": ".".join(source.followers)}
     return _tags(
         volume=source.volume.name,
         label=label,
@@ -66,6 +67,7 @@ def backup_tags(
         total_bytes=total_bytes,
         scheduled=int(source.scheduled),
         labels=quote(" ".join(source.labels), safe="=/"),  # restic splits tags at commas
+        **{key: value for key, value in group.items() if value},
     )
 
 
@@ -87,8 +89,9 @@ def list_backups(snapshots: list[Snapshot], volume_id: str) -> Listing:
         tags = _members(snapshot)
         known = {"id": snapshot.id, "volume_id": snapshot.hostname, "labels": _labels(tags)}
         added = {"added_bytes": snapshot.summary.data_added_packed}
+        group = {"followers": [each for each in tags.get("followers", "").split(".") if each]}
         try:
-            backup = msgspec.convert(tags | known | added, Backup, strict=False)
+            backup = msgspec.convert(tags | known | added | group, Backup, strict=False)
         except msgspec.ValidationError:
             continue
         if backup.volume_id == volume_id:

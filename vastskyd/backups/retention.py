@@ -11,7 +11,8 @@ from vastskyd.model.errors import InvalidError
 
 
 def expired(backups: Sequence[Backup], keep: Retention) -> list[Backup]:
-    """Returns the scheduled backups that no rule keeps, oldest first. Periods are in UTC."""
+    """Returns the scheduled backups that no rule keeps, oldest first. Periods are in UTC.
+    Those of a follower expire with its main volume's instead (groups.py)."""
     rules = (
         (keep.hourly, "%Y%m%d%H"),
         (keep.daily, "%Y%m%d"),
@@ -24,7 +25,8 @@ def expired(backups: Sequence[Backup], keep: Retention) -> list[Backup]:
         raise InvalidError("the number of backups to keep cannot be negative")
     if not any(counts):
         return []
-    newest_first = sorted((each for each in backups if each.scheduled), key=lambda b: -b.number)
+    own = (each for each in backups if each.scheduled and not each.follows)
+    newest_first = sorted(own, key=lambda each: -each.number)
     kept = {each.id for each in newest_first[: keep.last]}
     for count, period in rules:
         last_in: dict[str, str] = {}

@@ -13,7 +13,7 @@ from typing import Final
 
 import msgspec
 
-from vastskyd.backups import folder
+from vastskyd.backups import folder, groups
 from vastskyd.backups.failures import NoRepositoryError, NotWritableError, may_be_full
 from vastskyd.backups.image_file import new_image
 from vastskyd.backups.listing import (
@@ -192,6 +192,23 @@ class Target:
             cache_update(self._cache_dir, applied, found)
         return found
 
+    def instant(self, name: str, found: Backup) -> list[Backup]:
+        """Returns the backup to restore where `find` has returned `found`, and then those of its
+        followers. Raises an error unless all members of its group have that time."""
+        listings: dict[str, Listing] = {}
+
+        def backups_of(volume_id: str) -> list[Backup]:
+            if volume_id not in listings:
+                listings[volume_id] = self._listing(volume_id)
+            return listings[volume_id].complete
+
+        chosen = groups.select_instant(name, found, backups_of)
+        if chosen[:1] != [found]:  # the missing one may only be unreadable
+            self._require_readable([path for each in listings.values() for path in each.unreadable])
+        if not chosen:
+            raise groups.incomplete(found)
+        return chosen
+
     def describe(self, backup: Backup) -> VolumeInfo:
         return self._manifest(backup).volume
 
@@ -215,11 +232,18 @@ class Target:
             return self._store(source, listing, view, progress or _ignore_progress)
 
     def apply_retention(self, volume_id: str, keep: Retention) -> list[Backup]:
-        """Removes expired and incomplete backups, and returns the former."""
+        """Removes expired and incomplete backups, and returns the former. These include the
+        backups of followers whose instants the volume no longer has."""
         listing = self._listing(volume_id)
         removed = expired(listing.complete, keep)
         self._forget(volume_id, [*listing.incomplete, *removed])
-        return removed
+        if listing.unreadable or keep == Retention(lag_s=keep.lag_s):
+            return removed
+        kept = [each for each in listing.complete if each not in removed]
+        orphans = groups.orphans(kept, removed, self.backups)
+        for follower in dict.fromkeys(each.volume_id for each in orphans):
+            self._forget(follower, [each for each in orphans if each.volume_id == follower])
+        return [*removed, *orphans]
 
     def delete(self, backup: Backup) -> None:
         """Removes a backup. `prune` frees its space."""

@@ -7,6 +7,7 @@ from typing import Annotated, Final
 import msgspec
 
 from vastskyd.model.cluster.backups import Keep
+from vastskyd.model.cluster.pools import GROUP_MAX
 from vastskyd.model.record import Record
 from vastskyd.model.units import TIB
 
@@ -58,6 +59,9 @@ class Source:
     scheduled: bool = False
     labels: tuple[str, ...] = ()
     """The volume's labels."""
+    follows: str = ""
+    followers: tuple[str, ...] = ()
+    """The ids of the main volume, or of the followers, that are backed up at the same instant."""
 
 
 class Backup(Record):
@@ -81,6 +85,9 @@ class Backup(Record):
     scheduled: bool = False
     labels: tuple[str, ...] = ()
     """The volume's labels at the time."""
+    follows: Annotated[str, msgspec.Meta(pattern=r"\A([0-9a-f]{24})?\Z")] = ""
+    followers: Annotated[tuple[VolumeIdText, ...], msgspec.Meta(max_length=GROUP_MAX)] = ()
+    """The ids of the main volume, or of the followers, that were backed up at the same instant."""
 
     @property
     def name(self) -> str:

@@ -9,7 +9,7 @@ from vastskyd.dbus.authorization import Details, clean_detail
 from vastskyd.dbus.backend import Cluster
 from vastskyd.dbus.interface_types import Method
 from vastskyd.model.api import requests, views
-from vastskyd.model.api.classification import Subject, class_of
+from vastskyd.model.api.classification import Subject, class_of, covers_followers
 from vastskyd.model.errors import InvalidError, NotFoundError
 from vastskyd.model.ids import is_volume_id
 from vastskyd.model.record import Record
@@ -40,11 +40,38 @@ async def resolve_arguments(
             found += (describe(each.id, each.name) for each in volumes)
             ids = volumes[0].id if isinstance(value, str) else tuple(each.id for each in volumes)
             request = msgspec.structs.replace(request, **{member: ids})
+        elif subject is Subject.RESTORED:
+            found += ({"name": clean_detail(n)} for text in texts for n in text.split("=", 1))
         elif subject is Subject.NODE:
             found += (describe(text, text) for text in texts)
         else:
             found += [{"name": clean_detail(await _name(cluster, subject, text))} for text in texts]
-    return request, found
+    return _without_unknown_followers(request), found + await _followers(cluster, request)
+
+
+async def _followers(cluster: Cluster, request: Record) -> list[Details]:
+    """Returns the followers on which the request acts, although it names only their main volume."""
+    if not isinstance(request, requests.ChangeRequest):
+        return []
+    named = [await _volume(cluster, text) for text in _main_volumes(request)]
+    followers = [await _volume(cluster, name) for each in named for name in each.followers]
+    return [describe(each.id, each.name) for each in followers if each not in named]
+
+
+def _main_volumes(request: requests.ChangeRequest) -> tuple[str, ...]:
+    if isinstance(request, requests.SetVolume):  # it also names a main volume to follow
+        return (request.volume,) if covers_followers(request) else ()
+    is_covering = covers_followers(request) or isinstance(request, requests.ReplaceVolume)
+    return request.named_volumes() if is_covering else ()
+
+
+def _without_unknown_followers(request: Record) -> Record:
+    """Only the target knows the followers in a backup, so polkit cannot be asked about them."""
+    if isinstance(request, requests.RestoreBackup):
+        return msgspec.structs.replace(request, named_only=True)
+    if isinstance(request, requests.DeleteBackup):
+        return msgspec.structs.replace(request, alone=True)
+    return request
 
 
 async def _volume(cluster: Cluster, text: str) -> views.VolumeView:

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 
 import msgspec
 
+from vastskyd.backups import groups
 from vastskyd.backups.listing import CatalogEntry
 from vastskyd.backups.selection import rivals, select_backup, successors
 from vastskyd.model.cluster.backups import BackedUpVolume, Keep, Operation, UnreadableVolume, Work
@@ -19,7 +20,13 @@ from vastskyd.model.errors import (
     NotFoundError,
     VastskyError,
 )
-from vastskyd.model.state.backup_state import FoundBackup, RepositoryStatus, RunInput, RunStatus
+from vastskyd.model.state.backup_state import (
+    FoundBackup,
+    FoundFollower,
+    RepositoryStatus,
+    RunInput,
+    RunStatus,
+)
 from vastskyd.model.units import GRAIN_BYTES, align_up
 from vastskyd.simulator.faults import Door
 from vastskyd.simulator.kernel.blocks import Bio, Block, IoError, KernelState, Op
@@ -63,6 +70,12 @@ class FakeTarget:
 
     def repository(self, volume_id: str) -> list[StoredBackup]:
         return [each for each in self.backups if each.volume.id == volume_id]
+
+    def found(self, volume_id: str) -> list[FoundBackup]:
+        return [each.found for each in self.repository(volume_id)]
+
+    def stored(self, found: FoundBackup) -> StoredBackup:
+        return next(each for each in self.backups if each.found == found)
 
     def last_made_s(self, volume_id: str) -> float:
         return max((each.found.made_s for each in self.repository(volume_id)), default=0.0)
@@ -136,9 +149,7 @@ class FakeRun:
             case Operation.FIND:
                 self._search(target)
             case Operation.DELETE:
-                target.backups.remove(deleted := self._find(target))
-                self._describe(target, {deleted.volume.id})
-                self._set(message=target.prune_error)
+                self._delete(target)
             case Operation.LIST:
                 self._list(target)
             case Operation.VERIFY | Operation.MAINTAIN | Operation.REPAIR:
@@ -161,12 +172,33 @@ class FakeRun:
         return stored[found]
 
     def _search(self, target: FakeTarget) -> None:
-        backup, name = self._find(target), self.work.name
-        if self.work.update:
-            self._set(rivals=successors(target.catalog, backup.found))
+        work, latest = self.work, self._find(target).found
+        chosen = [latest]
+        if not (
+            work.alone or (chosen := groups.select_instant(work.selector, latest, target.found))
+        ):
+            raise groups.incomplete(latest)
+        main, *followers = (
+            FoundFollower(backup=each, volume=None if work.update else target.stored(each).volume)
+            for each in chosen
+        )
+        self._set(backups=(main.backup,), volume=main.volume, followers=tuple(followers))
+        self._set(message=groups.skipped_note(latest, main.backup))
+        if work.update:
+            self._set(rivals=successors(target.catalog, latest))
         else:
-            others = rivals(target.catalog, name, backup.volume.id, target.last_made_s)
-            self._set(volume=backup.volume, rivals=others)
+            self._set(
+                rivals=rivals(target.catalog, work.name, latest.volume_id, target.last_made_s)
+            )
+
+    def _delete(self, target: FakeTarget) -> None:
+        backup = self._find(target).found
+        followers = [] if self.work.alone else groups.followers_of(backup, target.found)
+        for each in (backup, *followers):
+            target.backups.remove(target.stored(each))
+        self._describe(target, {each.volume_id for each in (backup, *followers)})
+        self._set(followers=tuple(FoundFollower(backup=each) for each in followers))
+        self._set(message=target.prune_error)
 
     def _list(self, target: FakeTarget) -> None:
         selected = self._selected(target)
@@ -260,10 +292,21 @@ class FakeRun:
             own[content] = await self._read(target, volume, own.get((work.volume.id, work.base)))
             target.backups.append(own[content])
         self._set(backups=(own[content].found,), message="")
-        for each in _expired(list(own.values()), work.keep or Keep(), work.lag_s):
-            self._set(message=target.prune_error)
-            if not target.prune_error:
-                target.backups.remove(each)
+        if (work.keep or Keep()) != Keep():
+            self._expire(target, work.keep or Keep())
+
+    def _expire(self, target: FakeTarget, keep: Keep) -> None:
+        own = target.repository(self.work.repository)
+        removed = [each.found for each in _expired(own, keep, self.work.lag_s)]
+        kept = [each.found for each in own if each.found not in removed]
+        orphans = groups.orphans(kept, removed, target.found)
+        if target.prune_error:
+            self._set(message=target.prune_error if removed or orphans else "")
+            return
+        for each in (*removed, *orphans):
+            target.backups.remove(target.stored(each))
+        newest = {each.volume_id: FoundFollower(backup=each) for each in orphans}
+        self._set(followers=tuple(newest.values()))
 
     async def _read(
         self, target: FakeTarget, volume: BackedUpVolume, parent: StoredBackup | None
@@ -301,6 +344,8 @@ class FakeRun:
             made_s=work.made_s,
             scheduled=work.keep is not None,
             labels=volume.labels,
+            follows=work.follows,
+            followers=work.followers,
         )
         return StoredBackup(found, volume, (work.volume.id, work.device), number, grains, read)
 
@@ -326,14 +371,15 @@ class FakeRun:
 
 def _expired(backups: list[StoredBackup], keep: Keep, lag_s: float) -> list[StoredBackup]:
     """Applies the retention, with periods of equal length in place of calendar periods."""
-    scheduled = sorted((b for b in backups if b.found.scheduled), key=lambda b: -b.number)
+    own = (each for each in backups if each.found.scheduled and not each.found.follows)
+    scheduled = sorted(own, key=lambda each: -each.number)
     kept = {each.number for each in scheduled[: max(1, keep.last)]}
     for name, period_s in _PERIODS_S.items():
         latest: dict[float, int] = {}
         for each in scheduled:
             latest.setdefault((each.found.made_s - lag_s) // period_s, each.number)
         kept.update(list(latest.values())[: getattr(keep, name)])
-    return [] if keep == Keep() else [each for each in scheduled if each.number not in kept]
+    return [each for each in scheduled if each.number not in kept]
 
 
 @dataclass(eq=False)

@@ -8,6 +8,7 @@ from vastskyd.cli.commands.volume.arguments import (
     ask_snapshot,
     ask_volume,
     complete_name,
+    covered_snapshots,
     snapshot_argument,
     snapshots_argument,
     split_name,
@@ -16,7 +17,14 @@ from vastskyd.cli.commands.volume.delete import delete_all
 from vastskyd.cli.completion import volume_names
 from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import check_request, print_accepted, start_job, start_jobs
-from vastskyd.cli.options import RequestOptions, change_options, job_options, not_empty, yes_option
+from vastskyd.cli.options import (
+    RequestOptions,
+    change_options,
+    job_options,
+    not_empty,
+    option,
+    yes_option,
+)
 from vastskyd.cli.output.text import format_time, say
 from vastskyd.cli.output.volume import print_snapshots
 from vastskyd.cli.output.watch import print_answer, watch_options
@@ -37,12 +45,14 @@ def snapshot() -> None:
 @click.argument("names", nargs=-1, required=True, metavar="VOLUME[@SNAPSHOT]...",
                 callback=complete_name, shell_complete=volume_names)  # fmt: skip
 @click.option("--atomic", is_flag=True, help="Create all snapshots at one instant, or none.")
+@option("--alone", field=requests.CreateSnapshot.alone, is_flag=True)
 @job_options
-def create(names: tuple[str, ...], atomic: bool, options: RequestOptions) -> None:
+def create(names: tuple[str, ...], atomic: bool, alone: bool, options: RequestOptions) -> None:
     """Create a snapshot of one or more volumes.
 
     The volumes may be in use. Without @SNAPSHOT, the snapshot is named after the current UTC time.
     A volume's first snapshot allocates an eighth of its size, at most 20 GiB, for later writes.
+    The followers of a volume get their snapshots at the same instant.
 
     \b
     Examples:
@@ -58,13 +68,15 @@ def create(names: tuple[str, ...], atomic: bool, options: RequestOptions) -> Non
 
     The first allocation is at least about 50 MiB per copy, and grows automatically.
     """
+    if atomic and alone:
+        raise click.UsageError("--atomic cannot be combined with --alone")
     with connect() as client:
         if len(names) == 2 and "@" not in "".join(names):
             _require_volume(client, *names)
         if atomic:
             start_job(client, _group(names), options)
         else:
-            create_all(client, names, options)
+            create_all(client, names, options, alone=alone)
 
 
 def _group(names: tuple[str, ...]) -> requests.CreateSnapshotGroup:
@@ -83,12 +95,14 @@ def _require_volume(client: Client, first: str, second: str) -> None:
         raise NotFoundError(error.message, hint=hint) from None
 
 
-def create_all(client: Client, names: tuple[str, ...], options: RequestOptions) -> None:
-    changes = {}
-    for name in names:
+def create_all(
+    client: Client, names: tuple[str, ...], options: RequestOptions, *, alone: bool = False
+) -> None:
+    changes, covered = {}, () if alone else covered_snapshots(client, names)
+    for name in (each for each in names if each not in covered):
         volume, snapshot_name = split_name(name)
-        changes[name] = requests.CreateSnapshot(volume=volume, name=snapshot_name)
-    start_jobs(client, changes, options)
+        changes[name] = requests.CreateSnapshot(volume=volume, name=snapshot_name, alone=alone)
+    start_jobs(client, changes, options, always_list=bool(covered))
 
 
 @snapshot.command("list")
@@ -131,12 +145,14 @@ def _ask_snapshots(client: Client, names: tuple[str, ...]) -> views.SnapshotList
 
 @snapshot.command()
 @snapshots_argument
+@option("--alone", field=requests.DeleteSnapshot.alone, is_flag=True)
 @yes_option
 @change_options
-def delete(names: tuple[str, ...], yes: bool, options: RequestOptions) -> None:
+def delete(names: tuple[str, ...], alone: bool, yes: bool, options: RequestOptions) -> None:
     """Delete snapshots.
 
-    The snapshots must be detached. The volume and its other snapshots are not affected.
+    The snapshots must be detached. The volume and its other snapshots are not affected. The
+    snapshots that its followers have of the same instant are deleted too.
 
     \b
     Example:
@@ -144,18 +160,19 @@ def delete(names: tuple[str, ...], yes: bool, options: RequestOptions) -> None:
 
     With --json: Done.
     """
-    delete_all(names, options, yes=yes)
+    delete_all(names, options, yes=yes, alone=alone)
 
 
 @snapshot.command()
 @snapshot_argument
+@option("--alone", field=requests.RollBackVolume.alone, is_flag=True)
 @yes_option
 @change_options
-def rollback(name: str, yes: bool, options: RequestOptions) -> None:
+def rollback(name: str, alone: bool, yes: bool, options: RequestOptions) -> None:
     """Roll a volume back to a snapshot.
 
     The volume must be detached. Its current contents are saved as the snapshot before-SNAPSHOT, so
-    the rollback can be undone.
+    the rollback can be undone. Its followers are rolled back with it.
 
     \b
     Example:
@@ -164,7 +181,7 @@ def rollback(name: str, yes: bool, options: RequestOptions) -> None:
     With --json: VolumeView.
     """
     volume, target = split_name(name)
-    request = options.apply(requests.RollBackVolume(volume=volume, snapshot=target))
+    request = options.apply(requests.RollBackVolume(volume=volume, snapshot=target, alone=alone))
     confirmed = options.is_confirmed(yes)
     with connect() as client:
         if not confirmed:
@@ -174,22 +191,30 @@ def rollback(name: str, yes: bool, options: RequestOptions) -> None:
             print_accepted()
             return
         view = ask_volume(client, volume)
-    print_answer(lambda: view, lambda _: _report_rollback(view, target))
+    print_answer(lambda: view, lambda _: _report_rollback(view, request))
 
 
 def _confirm_rollback(client: Client, name: str, request: requests.RollBackVolume) -> None:
     created = format_time(ask_snapshot(client, name).made_s)
     check_request(client, request)
+    followers = () if request.alone else ask_volume(client, request.volume).followers
     click.confirm(
-        f"Roll volume {request.volume} back to {created}? Its current contents will be saved as a"
-        " new snapshot.",
+        f"Roll {_volumes(request.volume, *followers)} back to {created}? "
+        + ("Their current contents will be saved as new snapshots." if followers
+           else "Its current contents will be saved as a new snapshot."),
         abort=True,
-    )
+    )  # fmt: skip
 
 
-def _report_rollback(view: views.VolumeView, target: str) -> None:
+def _volumes(*names: str) -> str:
+    return f"volume{'s' * (len(names) > 1)} {', '.join(names)}"
+
+
+def _report_rollback(view: views.VolumeView, request: requests.RollBackVolume) -> None:
     """Prints the result, with the snapshot that the manager has named after the target."""
+    target, followers = request.snapshot, () if request.alone else view.followers
     saved = [each.name for each in view.snapshots if each.name.startswith(f"before-{target[:30]}")]
-    previous = f"; its previous contents are in {view.name}@{saved[-1]}" if saved else ""
-    say(f"rolled volume {view.name} back to snapshot {target}{previous}")
-    say(f"to use it, attach it again: `vastskyctl volume attach {view.name}`")
+    whose = "their" if followers else "its"
+    previous = f"; {whose} previous contents are in {view.name}@{saved[-1]}" if saved else ""
+    say(f"rolled {_volumes(view.name, *followers)} back to snapshot {target}{previous}")
+    say(f"to use it, attach it again: `vastskyctl volume attach {view.follows or view.name}`")

@@ -40,14 +40,17 @@ def _volumes(target: views.BackupTargetView) -> str:
 
 
 def print_backups(found: views.VolumeBackupList) -> None:
-    """Adds the volume's id if several volumes on a target have had the same name, and the labels
-    if there are any. On a screen, these would not fit beside the long name of a claim."""
+    """Adds the volume's id if several volumes on a target have had the same name, and main volumes
+    and labels if there are any. On a screen, labels would not fit beside the name of a claim."""
     ids = defaultdict(set)
     for each in found.backups:
         ids[each.target, each.volume].add(each.volume_id)
     added = {}
     if any(len(each) > 1 for each in ids.values()):
         added[Column("VOLUME-ID")] = [each.volume_id for each in found.backups]
+    if any(each.follows for each in found.backups):
+        names = {each.volume_id: each.volume for each in found.backups}
+        added[Column("FOLLOWS")] = [names.get(b.follows, b.follows) for b in found.backups]
     labelled = dict.fromkeys((b.volume, " ".join(b.labels)) for b in found.backups if b.labels)
     if labelled and not has_screen():
         added[Column("LABELS")] = [" ".join(each.labels) for each in found.backups]

@@ -16,6 +16,7 @@ from vastskyd.manager.rules.pools.unreadable_clones import check_source
 from vastskyd.manager.state.clones import check_copied
 from vastskyd.manager.state.context import PlanningContext, placement_policy
 from vastskyd.manager.state.encryption import check_formatted
+from vastskyd.manager.state.groups.members import members_of
 from vastskyd.manager.state.new_ids import new_volume_id
 from vastskyd.manager.state.pools import (
     METADATA_MIN_BYTES,
@@ -60,6 +61,12 @@ def clone_volume(context: PlanningContext, request: CloneVolume) -> Job:
     clone = add_clone(context, request)
     check_transport(context, clone.transport)
     context.new_volumes.append(clone.id)
+    main, *followers = members_of(context.records, context.records.volume(request.volume))
+    if followers and not request.snapshot:
+        context.warnings.append(
+            "clones of several members of a group match only if they are of one snapshot:"
+            f" `vastskyctl snapshot create {main.name}`"
+        )
     total_bytes = missing_bytes(context, clone)
     return context.start_job(JobKind.CLONE, clone.id, clone.name, total_bytes=total_bytes)
 

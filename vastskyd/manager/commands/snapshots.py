@@ -7,16 +7,24 @@ which the volume's head runs (rules/pools/thin_pools.py); if it is detached, at 
 import msgspec
 
 from vastskyd.manager.rules.pools.thin_pools import (
-    group_epoch,
+    check_one_instant,
+    delete_snapshots,
+    join_snapshots,
     with_changed_snapshot,
     with_pool,
     with_snapshot,
     with_step,
-    without_device,
 )
 from vastskyd.manager.state.clones import check_copied
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.encryption import check_formatted
+from vastskyd.manager.state.groups.instants import (
+    counterpart,
+    of_instant,
+    scheduling_main,
+    with_followers,
+)
+from vastskyd.manager.state.groups.members import main_of
 from vastskyd.manager.state.pools import find_snapshot, free_name, time_name
 from vastskyd.manager.state.space.pool_growth import snapshot_error
 from vastskyd.manager.state.support import check_online_hosts
@@ -35,7 +43,6 @@ from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT
 from vastskyd.model.cluster.pools import (
     GROUP_MAX,
     SNAPSHOTS_MAX,
-    GroupMember,
     Pool,
     Snapshot,
     SnapshotSchedule,
@@ -61,43 +68,39 @@ STEPS_MAX = 2 * SNAPSHOTS_MAX
 def create_snapshot(context: PlanningContext, request: CreateSnapshot) -> Job:
     """Records the snapshot and returns the job that ends when it exists."""
     volume = context.records.volume(request.volume)
-    name = snapshot_name(request.name) if request.name else time_name(volume, context.wall_s)
+    members = with_followers(context.records, volume, alone=request.alone or bool(request.content))
+    if members[1:]:
+        return _create_together(context, members, request.name)
+    name = snapshot_name(request.name) if request.name else time_name(members, context.wall_s)
     context.records.put(_with_new_snapshot(context, volume, name, request.content))
+    if (main := main_of(context.records, volume)) and not (request.alone or request.content):
+        context.warnings.append(
+            f"volume {volume.name} follows {main.name}, which is not in this snapshot; for the"
+            f" whole group: `vastskyctl snapshot create {main.name}`"
+        )
     return context.start_job(JobKind.SNAPSHOT, volume.id, f"{volume.name}@{name}")
 
 
 def create_group(context: PlanningContext, request: CreateSnapshotGroup) -> Job:
-    """Records a snapshot of each volume, and returns the job that ends when all exist."""
-    volumes = list({v.id: v for v in map(context.records.volume, request.volumes)}.values())
+    named = map(context.records.volume, request.volumes)
+    volumes = {v.id: v for each in named for v in with_followers(context.records, each)}
     if not 1 <= len(volumes) <= GROUP_MAX:
         raise InvalidError(f"a snapshot group has 1 to {GROUP_MAX} volumes")
-    default = max(time_name(volume, context.wall_s) for volume in volumes)
-    name = snapshot_name(request.snapshot) if request.snapshot else default
-    _check_group(context, volumes, name)
-    volumes = [_with_new_snapshot(context, volume, name) for volume in volumes]
-    pools = [(volume, volume.pool) for volume in volumes if volume.pool]
-    group = tuple(GroupMember(volume=v.id, device=p.last, epoch=group_epoch(v)) for v, p in pools)
-    for volume, pool in pools:
-        grouped = msgspec.structs.replace(pool, group=group)
-        context.records.update(volume, pool=grouped)
-    about = ", ".join(f"{volume.name}@{name}" for volume in volumes)
-    return context.start_job(JobKind.SNAPSHOT, volumes[0].id, about)
+    return _create_together(context, list(volumes.values()), request.snapshot)
 
 
-def _check_group(context: PlanningContext, volumes: list[Volume], name: str) -> None:
+def _create_together(context: PlanningContext, volumes: list[Volume], wanted: str) -> Job:
+    """Records a snapshot of each volume, and returns the job that ends when all exist."""
+    name = snapshot_name(wanted) if wanted else time_name(volumes, context.wall_s)
     named = [volume.name for volume in volumes if find_snapshot(volume, name)]
     if 0 < len(named) < len(volumes):  # not an ExistsError, which a script may take for success
         message = f"volume {named[0]} has a snapshot {name} already"
         raise ConflictError(message, hint="use another name")
-    for volume in volumes:
-        if group_epoch(volume) < 0 or (volume.pool and volume.pool.group and not named):
-            message = f"volume {volume.name} is being attached or detached, or is in another group"
-            raise ConflictError(message, hint=WAIT_HINT)
-    heads = {on.head: volume.name for volume in volumes if (on := volume.user_attachment())}
-    if len(heads) > 1:
-        where = ", ".join(f"{volume} is on {head}" for head, volume in heads.items())
-        hint = "attach them to one head, or stop their writers and create separate snapshots"
-        raise ConflictError(f"snapshots at one instant need one head, but {where}", hint=hint)
+    if not named:
+        check_one_instant(context, volumes)
+    join_snapshots(context, [_with_new_snapshot(context, volume, name) for volume in volumes])
+    about = ", ".join(f"{volume.name}@{name}" for volume in volumes)
+    return context.start_job(JobKind.SNAPSHOT, volumes[0].id, about)
 
 
 def _with_new_snapshot(
@@ -169,22 +172,50 @@ def get_snapshot(context: PlanningContext, text: str, name: str) -> tuple[Volume
 
 
 def delete_snapshot(context: PlanningContext, request: DeleteSnapshot) -> None:
-    volume, pool, snapshot = get_snapshot(context, request.volume, request.snapshot)
-    full_name = f"{volume.name}@{snapshot.name}"
-    if snapshot.attached and volume.user_attachment() is not None:
-        raise BusyError(
-            f"snapshot {full_name} is attached",
-            hint=f"detach it first: `vastskyctl volume detach {full_name}`",
+    volume, _, snapshot = get_snapshot(context, request.volume, request.snapshot)
+    doomed = of_instant(with_followers(context.records, volume, alone=request.alone), snapshot)
+    for member, each in doomed:
+        full_name = f"{member.name}@{each.name}"
+        if each.attached and member.user_attachment() is not None:
+            raise BusyError(
+                f"snapshot {full_name} is attached",
+                hint=f"detach it first: `vastskyctl volume detach {full_name}`",
+            )
+        message = f"snapshot {full_name} is deleted"
+        context.event(Severity.INFO, "snapshot-deleted", member.id, message)
+    delete_snapshots(context, doomed)
+    main = main_of(context.records, volume)
+    if main and counterpart(main, snapshot) and not request.alone:
+        context.warnings.append(
+            f"the group can no longer be rolled back to {main.name}@{snapshot.name}"
         )
-    context.records.update(volume, pool=without_device(pool, snapshot.device))
-    message = f"snapshot {full_name} is deleted"
-    context.event(Severity.INFO, "snapshot-deleted", volume.id, message)
 
 
 def roll_back_volume(context: PlanningContext, request: RollBackVolume) -> None:
-    """Rolls the volume back to the snapshot. Its previous contents become another snapshot."""
-    volume, pool, snapshot = get_snapshot(context, request.volume, request.snapshot)
-    check_detached(volume, ", then attach it again after the rollback")
+    """Rolls the volume and its followers back in one commit. Their previous contents become
+    snapshots of one instant."""
+    volume, _, snapshot = get_snapshot(context, request.volume, request.snapshot)
+    if (main := main_of(context.records, volume)) and not request.alone:
+        raise ConflictError(
+            f"volume {volume.name} follows {main.name}",
+            hint=f"roll {main.name} back, which includes its followers; or use --alone",
+        )
+    members = with_followers(context.records, volume, alone=request.alone)
+    before = free_name(members, f"before-{snapshot.name[:30]}")
+    for member in members:
+        check_detached(member, ", then attach it again after the rollback")
+        if (own := counterpart(member, snapshot)) is None:
+            raise ConflictError(
+                f"volume {member.name} follows {volume.name}, but has no snapshot of the same"
+                f" instant as {volume.name}@{snapshot.name}",
+                hint="choose another snapshot, or roll back single members with --alone",
+            )
+        _roll_back(context, member, own, before)
+
+
+def _roll_back(context: PlanningContext, volume: Volume, snapshot: Snapshot, saved: str) -> None:
+    pool = volume.pool
+    assert pool is not None  # noqa: S101 - it has the snapshot
     if snapshot.device in pool.pending:
         raise ConflictError(
             f"snapshot {volume.name}@{snapshot.name} does not exist yet",
@@ -192,10 +223,7 @@ def roll_back_volume(context: PlanningContext, request: RollBackVolume) -> None:
         )
     _check_count(volume, pool)
     before = Snapshot(
-        device=pool.device,
-        name=free_name(volume, f"before-{snapshot.name[:30]}"),
-        size_bytes=volume.size_bytes,
-        made_s=context.wall_s,
+        device=pool.device, name=saved, size_bytes=volume.size_bytes, made_s=context.wall_s
     )
     pool = with_step(pool, StepKind.SNAPSHOT, snapshot.device)
     pool = msgspec.structs.replace(pool, device=pool.last, snapshots=(*pool.snapshots, before))
@@ -239,6 +267,11 @@ def set_snapshot_schedule(context: PlanningContext, request: SetSnapshotSchedule
     volume = context.records.volume(request.volume)
     schedule = checked_schedule(request.every_s, request.keep)
     context.records.update(volume, schedule=schedule)
+    if main := scheduling_main(context.records, volume):
+        context.warnings.append(
+            f"volume {volume.name} gets its snapshots by the schedule of {main.name}, which it"
+            " follows"
+        )
 
 
 def checked_schedule(every_s: float, keep: int) -> SnapshotSchedule | None:

@@ -17,7 +17,7 @@ from vastskyd.manager.state.groups.members import followers_of
 from vastskyd.manager.state.lost_legs import waiting_error
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.model.api import requests as r
-from vastskyd.model.api.classification import Subject, class_of
+from vastskyd.model.api.classification import Subject, class_of, covers_followers
 from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.cluster.volume_settings import protection_error
@@ -97,7 +97,7 @@ def _is_harmless(context: PlanningContext, request: r.ChangeRequest, volume: Vol
 def _endangered(context: PlanningContext, request: r.ChangeRequest) -> Iterator[Volume]:
     """Yields the volumes whose protection rules the request out."""
     row, records = class_of(request), context.records
-    for volume in filter(None, map(records.find_volume, request.named_volumes())):
+    for volume in _used_volumes(context, request):
         if row.destroys(request, volume) and not _is_harmless(context, request, volume):
             yield volume
             yield from stores.dependent_parts(context, volume)
@@ -177,7 +177,7 @@ RESTRICTIONS: Final = (
 def _used_volumes(context: PlanningContext, request: r.ChangeRequest) -> Iterator[Volume]:
     for volume in filter(None, map(context.records.find_volume, request.named_volumes())):
         yield volume
-        if isinstance(request, r.AttachVolume) and not volume.shared:
+        if covers_followers(request) or (isinstance(request, r.AttachVolume) and not volume.shared):
             yield from followers_of(context.records, volume)
 
 

@@ -116,6 +116,7 @@ class RestJudge:
             or has_clones(volume)
             or is_scrub_due(self._context, volume)
             or is_snapshot_due(self._context, volume)
+            or (volume.schedule is not None and volume.schedule.failure)
             or any(has_work(self._context, volume) for has_work in self._work_checks)
         )
 

@@ -5,6 +5,7 @@ volume's segments, in order, is the pool's data space (model/cluster/pools.py).
 """
 
 import re
+from collections.abc import Sequence
 from datetime import UTC, datetime
 from itertools import dropwhile
 
@@ -18,7 +19,6 @@ from vastskyd.model.cluster.pools import (
     POOL_BLOCK_BYTES,
     SMALL_BLOCK_BYTES,
     SMALL_BLOCKS_UP_TO_BYTES,
-    SNAPSHOTS_MAX,
     Pool,
     PoolCondition,
     Snapshot,
@@ -301,12 +301,13 @@ def find_snapshot(volume: Volume, name: str) -> Snapshot | None:
     return next((each for each in snapshots if each.name == name), None)
 
 
-def free_name(volume: Volume, wanted: str) -> str:
-    """Returns the name, with a number appended if the volume has a snapshot of this name."""
-    names = (wanted, *(f"{wanted}-{number}" for number in range(2, SNAPSHOTS_MAX + 2)))
-    return next(name for name in names if find_snapshot(volume, name) is None)
+def free_name(volumes: Sequence[Volume], wanted: str) -> str:
+    """Returns the name, with a number appended if a volume has a snapshot of this name."""
+    taken = {each.name for volume in volumes if volume.pool for each in volume.pool.snapshots}
+    names = (wanted, *(f"{wanted}-{number}" for number in range(2, len(taken) + 2)))
+    return next(name for name in names if name not in taken)
 
 
-def time_name(volume: Volume, wall_s: float) -> str:
+def time_name(volumes: Sequence[Volume], wall_s: float) -> str:
     """Returns the default name of a snapshot: the time of the request."""
-    return free_name(volume, datetime.fromtimestamp(wall_s, UTC).strftime("%Y%m%d-%H%M%S"))
+    return free_name(volumes, datetime.fromtimestamp(wall_s, UTC).strftime("%Y%m%d-%H%M%S"))

@@ -27,6 +27,7 @@ class Subject(Enum):
     STORE = auto()
     ADOPTED = auto()  # a volume that a store takes over, as VOLUME or ID=VOLUME
     BACKUP = auto()  # VOLUME or VOLUME@TIME; the volume need not exist any more
+    RESTORED = auto()  # a follower in a backup and its new name, as FOLLOWER=NAME
     NAME = auto()  # a new name, or an object without an id
 
 
@@ -102,7 +103,9 @@ _ROWS: Final[Mapping[tuple[type[Record], ...], RequestClass]] = {
     (r.CreateSnapshotGroup,): RequestClass({"volumes": Subject.VOLUME}, _never),
     (r.ListBackups, r.VerifyBackups): RequestClass({"volume": Subject.BACKUP}, _never),
     (r.DeleteBackup,): RequestClass({"backup": Subject.BACKUP}, _never),
-    (r.RestoreBackup,): RequestClass(_NAME | {"backup": Subject.BACKUP}, _never),
+    (r.RestoreBackup,): RequestClass(
+        _NAME | {"backup": Subject.BACKUP, "followers": Subject.RESTORED}, _never
+    ),
     # A store deletes the files that its index does not list.
     (r.AdoptStore,): RequestClass(
         _NAME | {"index": Subject.ADOPTED, "sets": Subject.ADOPTED}, _always
@@ -126,3 +129,17 @@ def class_of(request: Record) -> RequestClass:
         message = f"{type(request).__name__} is refused, because it is not classified"
         raise DeniedError(message, hint="this is a bug in vastskyd; please report it")
     return found
+
+
+def covers_followers(request: Record) -> bool:
+    """Returns whether the request also acts on the data of the followers of the volumes that it
+    names, so that their permissions and restrictions apply too."""
+    match request:
+        case r.CreateSnapshot():
+            return not (request.alone or request.content)
+        case r.DeleteSnapshot() | r.RollBackVolume():
+            return not request.alone
+        case r.SetVolume():
+            return request.snapshot_every_s is not None
+    backups = (r.CreateBackup, r.PromoteVolume, r.SetBackupSchedule, r.UpdateStandby)
+    return isinstance(request, (*backups, r.CreateSnapshotGroup, r.SetSnapshotSchedule))

@@ -183,6 +183,8 @@ class BackupSource(SparseRecord):
 class Origin(SparseRecord):
     """The backups from which a standby volume or an incomplete restore is written."""
 
+    ADDED: ClassVar[Mapping[str, int]] = dict.fromkeys(("follows", "alone", "forced"), 8)
+
     target: str
     """The target's name."""
     volume_id: str
@@ -199,6 +201,13 @@ class Origin(SparseRecord):
     checked_s: PointInTime = 0.0
     """When the last update ended, with `error` if it failed. Disks store neither."""
     error: str = ""
+    follows: VolumeId = VolumeId("")
+    """The cluster's volume that is written from the backups of the original's main volume. It
+    becomes `Volume.follows` only at the end, because members are attached singly until then."""
+    alone: bool = False
+    """It ignores the group of its original."""
+    forced: bool = False
+    """Its promotion accepts followers that equal backups of other times."""
 
 
 class Operation(StrEnum):
@@ -257,6 +266,7 @@ class Work(SparseRecord):
     ADDED: ClassVar[Mapping[str, int]] = {
         **dict.fromkeys(("compare", "lag_s", "update", "applied"), 3),
         **dict.fromkeys(("identity", "name", "suspect_s"), 4),
+        **dict.fromkeys(("follows", "followers", "alone"), 8),
     }
 
     operation: Operation
@@ -294,6 +304,12 @@ class Work(SparseRecord):
     """The name that the user gave, if `selector` is the cluster's own volume of that name."""
     suspect_s: PointInTime = 0.0
     """The `BackupPlan.suspect_s` that a verification reports on, or that a backup leaves."""
+    follows: str = ""
+    """The identity of the main volume that is backed up at the same instant."""
+    followers: tuple[str, ...] = ()
+    """The identities of the followers that are backed up at the same instant."""
+    alone: bool = False
+    """A search or a deletion ignores the backup's group."""
 
     @property
     def repository(self) -> str:
@@ -320,6 +336,7 @@ class BackupTask(SparseRecord):
         "note": 3,
         "origin": 3,
         "again": 4,
+        **dict.fromkeys(("leader", "failure", "new_names", "named_only"), 8),
     }
 
     id: JobId
@@ -353,3 +370,11 @@ class BackupTask(SparseRecord):
     """What a standby volume records when its restore is complete."""
     again: bool = False
     """An update was requested after this one had begun, so it searches again when it ends."""
+    leader: JobId = JobId("")
+    """The task of the main volume, if this one is for a follower."""
+    failure: tuple[str, str, str] | None = None
+    """The code, message and hint of the error with which the snapshots of its group have failed."""
+    new_names: tuple[tuple[str, str], ...] = ()
+    """The names of followers in the backup, each with that of its restored volume."""
+    named_only: bool = False
+    """The restore may create no other followers."""

@@ -124,12 +124,14 @@ def thin_clone_devices(device: int) -> tuple[int, int]:
 class SnapshotSchedule(SparseRecord):
     """How often a volume gets automatic snapshots, and how many of them are kept."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"failure": 2}
+    ADDED: ClassVar[Mapping[str, int]] = {"failure": 2, "failed_s": 8}
 
     every_s: Duration
     keep: int
     failure: str = ""
     """Why the snapshot that is due cannot be created."""
+    failed_s: PointInTime = 0.0
+    """When the head failed to create the snapshots of a group; 0 after the next success."""
 
 
 class PoolCondition(StrEnum):

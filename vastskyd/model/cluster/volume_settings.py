@@ -82,7 +82,8 @@ def settings_of(volume: Volume) -> VolumeSettings:
     if _stored_values(volume) == _DEFAULT_VALUES:
         return _DEFAULTS
     values = values_of(volume, STORED)
-    values["schedule"] = volume.schedule and msgspec.structs.replace(volume.schedule, failure="")
+    if volume.schedule:
+        values["schedule"] = msgspec.structs.replace(volume.schedule, failure="", failed_s=0.0)
     if volume.origin:
         values["origin"] = msgspec.structs.replace(volume.origin, checked_s=0.0, error="")
     values["uses"] = tuple(

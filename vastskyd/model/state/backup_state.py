@@ -41,7 +41,7 @@ class RunInput(SparseRecord):
 class FoundBackup(SparseRecord):
     """A complete backup on a target."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"labels": 7}
+    ADDED: ClassVar[Mapping[str, int]] = {"labels": 7, "follows": 8, "followers": 8}
 
     id: str
     volume_id: str
@@ -53,10 +53,19 @@ class FoundBackup(SparseRecord):
     made_s: PointInTime
     scheduled: bool
     labels: tuple[str, ...] = ()
+    follows: str = ""
+    followers: tuple[str, ...] = ()
 
     @property
     def name(self) -> str:
         return f"{self.volume}@{self.label}"
+
+
+class FoundFollower(SparseRecord):
+    """A follower's backup, and its volume if a restore has to create it."""
+
+    backup: FoundBackup
+    volume: BackedUpVolume | None = None
 
 
 class RepositoryStatus(SparseRecord):
@@ -83,7 +92,12 @@ class RepositoryStatus(SparseRecord):
 
 
 class RunStatus(SparseRecord):
-    ADDED: ClassVar[Mapping[str, int]] = {"repositories": 3, "compared": 3, "rivals": 4}
+    ADDED: ClassVar[Mapping[str, int]] = {
+        "repositories": 3,
+        "compared": 3,
+        "rivals": 4,
+        "followers": 8,
+    }
 
     id: str
     started: bool = True
@@ -109,6 +123,9 @@ class RunStatus(SparseRecord):
     """The backup that was compared with its snapshot. An error is then a difference."""
     rivals: tuple[str, ...] = ()
     """The ids of other volumes that may be meant instead of the one that was found."""
+    followers: tuple[FoundFollower, ...] = ()
+    """The followers of the backup that was found or deleted; after a backup, the newest that its
+    retention has removed of each follower."""
 
 
 class BackupsReportedState(SparseRecord):

@@ -123,7 +123,7 @@ class Capability(Enum):
         "0.10.0",
         Scope.ALL,  # storage hosts record it for a rebuild of the database
         roles=_MANAGER_AND_HEAD,
-        volumes=lambda volume: volume.follows,
+        volumes=lambda volume: volume.follows or (volume.origin and volume.origin.follows),
         for_repair=False,
     )
     REPORTED = Row(

@@ -23,7 +23,13 @@ from vastskyd.cli.commands.backup.extract import extract
 from vastskyd.cli.commands.backup.schedule import schedule
 from vastskyd.cli.commands.backup.target import ask_targets
 from vastskyd.cli.commands.backup.target import target as target_group
-from vastskyd.cli.commands.volume.arguments import ask_volume, attach_option, create_and_attach
+from vastskyd.cli.commands.volume.arguments import (
+    ask_volume,
+    attach_option,
+    covered_snapshots,
+    create_and_attach,
+    followers_among,
+)
 from vastskyd.cli.completion import backup_names, head_names
 from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import ask_job, check_request, start_jobs, wait_visibly
@@ -83,7 +89,7 @@ def create(
     The volumes may be in use or detached. After the first backup to a target, only changed blocks
     are read, but each backup can be restored and deleted independently of the others. Like
     a first snapshot, the first backup converts a volume to a thin pool, and permanently allocates
-    up to an eighth of its size.
+    up to an eighth of its size. The followers of a volume are backed up at the same instant.
 
     \b
     Examples:
@@ -104,8 +110,10 @@ def create(
             if found[name]:
                 wait_visibly(client, job, until=lambda: ask_job(client, job.id).total_bytes > 0)
 
-        changes = {name: request(volume=name) for name in found}
-        start_jobs(client, changes, options, always_list=bool(labels), started=await_index)
+        followers = followers_among(client, tuple(found))
+        changes = {name: request(volume=name) for name in found if name not in followers}
+        is_list = bool(labels or followers)
+        start_jobs(client, changes, options, always_list=is_list, started=await_index)
 
 
 @backup.command("list")
@@ -237,6 +245,9 @@ def verify(
 @option("--standby", is_flag=True, help="Keep applying new backups until `volume promote`.")
 @option("--every", "every_s", field=requests.RestoreBackup.every_s, metavar="TIME",
         callback=optional_duration_s, default_text="5m")  # fmt: skip
+@option("--follower", "followers", field=requests.RestoreBackup.followers, multiple=True,
+        metavar="FOLLOWER=NAME")  # fmt: skip
+@option("--alone", field=requests.RestoreBackup.alone, is_flag=True)
 @job_options
 def restore(
     name: str,
@@ -248,11 +259,15 @@ def restore(
     standby: bool,
     every_s: float | None,
     options: RequestOptions,
+    **group: Any,
 ) -> None:
     """Restore a backup to the new volume NEW.
 
     Without @TIME, or with @latest, the latest backup is restored. No existing volume is changed.
     NEW can be attached when the job has completed, and is deleted if the job fails or is cancelled.
+
+    The followers in the backup are restored too, and follow NEW. The latest backup of a group is
+    the latest that all members have.
 
     \b
     Examples:
@@ -271,7 +286,7 @@ def restore(
         raise click.UsageError("--every needs --standby, and takes 5m to 366d")
     request = requests.RestoreBackup(
         backup=name.removesuffix("@latest"), name=new, target=target or "", copies=copies or 0,
-        head=head or "", every_s=(every_s or _STANDBY_EVERY_S) if standby else 0.0,
+        head=head or "", every_s=(every_s or _STANDBY_EVERY_S) if standby else 0.0, **group,
     )  # fmt: skip
     with connect() as client:
         create_and_attach(client, request, attach, options)
@@ -295,19 +310,25 @@ def update(volumes: tuple[str, ...], every: float | None, options: RequestOption
         raise click.UsageError("--every takes 5m to 366d; `volume promote` ends the updates")
     changes = {name: requests.UpdateStandby(volume=name, every_s=every or 0.0) for name in volumes}
     with connect() as client:
-        start_jobs(client, changes, options)
+        followers = followers_among(client, volumes)
+        changes = {name: each for name, each in changes.items() if name not in followers}
+        start_jobs(client, changes, options, always_list=bool(followers))
 
 
 @backup.command()
 @click.argument("names", nargs=-1, required=True, metavar="VOLUME@TIME...", callback=backup_name,
                 shell_complete=backup_names)  # fmt: skip
 @from_option
+@option("--alone", field=requests.DeleteBackup.alone, is_flag=True)
 @yes_option
 @job_options
-def delete(names: tuple[str, ...], target: str | None, yes: bool, options: RequestOptions) -> None:
+def delete(
+    names: tuple[str, ...], target: str | None, alone: bool, yes: bool, options: RequestOptions
+) -> None:
     """Delete backups from their target.
 
-    The volume's other backups remain complete.
+    The volume's other backups remain complete. Its followers' backups of the same instant are
+    deleted too.
 
     \b
     Example:
@@ -321,11 +342,16 @@ def delete(names: tuple[str, ...], target: str | None, yes: bool, options: Reque
                 f"write VOLUME@TIME; see `vastskyctl backup list {name.partition('@')[0]}`"
             )
     changes = options.apply_each(
-        {name: requests.DeleteBackup(backup=name, target=target or "") for name in names}
+        {
+            name: requests.DeleteBackup(backup=name, target=target or "", alone=alone)
+            for name in names
+        }
     )
     confirmed = options.is_confirmed(yes)
     with connect() as client:
         batch = _validated(client, changes, target)
+        # A main volume's job would delete its followers' backups before their own jobs.
+        changes = {name: changes[name] for name in (*covered_snapshots(client, names), *changes)}
         if not confirmed:
             for request in changes.values():
                 check_request(client, request)

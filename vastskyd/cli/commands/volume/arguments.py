@@ -115,6 +115,18 @@ def followers_among(client: Client, names: tuple[str, ...]) -> dict[str, views.V
     return {name: each for name, each in found.items() if each.follows in named}
 
 
+def covered_snapshots(client: Client, names: tuple[str, ...]) -> list[str]:
+    """Returns each VOLUME[@SNAPSHOT] whose main volume is named with the same snapshot."""
+    by_snapshot: dict[str, list[str]] = {}
+    for volume, snapshot in map(split_name, names):
+        by_snapshot.setdefault(snapshot, []).append(volume)
+    return [
+        f"{volume}@{snapshot}".removesuffix("@")
+        for snapshot, volumes in by_snapshot.items()
+        for volume in followers_among(client, tuple(volumes))
+    ]
+
+
 def ask_snapshot(client: Client, name: str) -> views.SnapshotView:
     volume, snapshot = split_name(name)
     view = ask_volume(client, volume)

@@ -9,6 +9,7 @@ from vastskyd.cli.commands.volume.arguments import (
     any_names_argument,
     ask_snapshot,
     ask_volume,
+    covered_snapshots,
     followers_among,
     split_name,
 )
@@ -43,18 +44,24 @@ def delete(names: tuple[str, ...], options: RequestOptions, when_unused: bool, y
 
 
 def delete_all(
-    names: tuple[str, ...], options: RequestOptions, *, yes: bool, when_unused: bool = False
+    names: tuple[str, ...],
+    options: RequestOptions,
+    *,
+    yes: bool,
+    when_unused: bool = False,
+    alone: bool = False,
 ) -> None:
     """Deletes volumes and snapshots. Asks for confirmation after validating the requests."""
     changes: Changes = options.apply_each(
-        {name: _request(name, when_unused=when_unused) for name in names}
+        {name: _request(name, when_unused=when_unused, alone=alone) for name in names}
     )
     confirmed = options.is_confirmed(yes)
     batch = Batch(tuple(changes))
     with connect() as client:
         validate_names(client, changes)
         followers = followers_among(client, names)
-        changes = {name: changes[name] for name in (*followers, *changes)}
+        first = (*covered_snapshots(client, tuple(n for n in names if "@" in n)), *followers)
+        changes = {name: changes[name] for name in (*first, *changes)}
         gone = {each.name for each in followers.values()}
         if not confirmed:
             found = batch.each(changes, lambda name: _describe(client, name, changes[name], gone))
@@ -72,10 +79,10 @@ def delete_all(
         print_json(requests.Done())
 
 
-def _request(name: str, *, when_unused: bool) -> requests.ChangeRequest:
+def _request(name: str, *, when_unused: bool, alone: bool) -> requests.ChangeRequest:
     volume, snapshot = split_name(name)
     if snapshot:
-        return requests.DeleteSnapshot(volume=volume, snapshot=snapshot)
+        return requests.DeleteSnapshot(volume=volume, snapshot=snapshot, alone=alone)
     return requests.DeleteVolume(volume=volume, when_unused=when_unused)
 
 
@@ -100,7 +107,9 @@ def _describe(client: Client, name: str, request: requests.ChangeRequest, gone: 
     if "@" in name:
         ask_snapshot(client, name)
         check_request(client, request)
-        return name
+        view = ask_volume(client, split_name(name)[0])
+        followers = () if getattr(request, "alone", False) else view.followers
+        return f"{name} (also of {', '.join(followers)})" if followers else name
     view = ask_volume(client, name)
     if not _comes_last(client, name, gone):
         check_request(client, request)

@@ -110,8 +110,10 @@ def _snapshot_of(client: Client, name: str) -> Iterator[str]:
         yield name
         return
     snapshot = f"export-{os.urandom(4).hex()}"
+    view = ask_volume(client, name)
+    alone = bool(view.follows or view.followers)
     try:
-        run_quietly(client, requests.CreateSnapshot(volume=name, name=snapshot))
+        run_quietly(client, requests.CreateSnapshot(volume=name, name=snapshot, alone=alone))
         yield f"{name}@{snapshot}"
     finally:
         with suppress(NotFoundError):

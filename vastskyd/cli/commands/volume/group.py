@@ -508,6 +508,7 @@ def promote(
 
     Each volume is first updated to the latest backup, and is not promoted if that fails. If the
     target cannot be read, it is promoted with the backup that it has. The original is not stopped.
+    Its followers are promoted with it.
 
     \b
     Example:
@@ -517,10 +518,11 @@ def promote(
     """
     changes = {name: requests.PromoteVolume(volume=name, **flags) for name in names}
     with connect() as client:
+        followers = followers_among(client, names)
         left = {
             name: request
             for name, request in options.apply_each(changes).items()
-            if not if_standby or ask_volume(client, name).origin
+            if name not in followers and (not if_standby or ask_volume(client, name).origin)
         }
         if not left:
             raise excused(ConflictError(f"no standby volume among {', '.join(names)}"))

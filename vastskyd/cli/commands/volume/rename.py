@@ -71,7 +71,8 @@ def replace(name: str, new: str, options: RequestOptions) -> None:
     NEW takes over the name, settings, services, group, schedules and backups, and standby volumes
     follow it. The former volume remains as replaced-ID, with its data and snapshots. Both must be
     detached. NEW keeps its own size, layout, copies and provisioning, and loses its own schedules,
-    labels and standby heads. --dry-run lists the differences.
+    labels and standby heads. --dry-run lists the differences. If NEW has followers, as a
+    restored group has, they replace those of the volume.
 
     \b
     Example:
@@ -83,6 +84,8 @@ def replace(name: str, new: str, options: RequestOptions) -> None:
     with connect() as client:
         old = ask_volume(client, name)
         text = f"volume {new} is now {old.name}; the former one remains as replaced-{old.id}"
+        if old.followers and ask_volume(client, new).followers:
+            text += f"; also replaced: {', '.join(old.followers)}"
         change_now(client, request, options, text, view=lambda: ask_volume(client, old.name))
         needs_protection = not (options.dry_run or ask_volume(client, old.name).protected)
     announce_new_id(old)

@@ -7,11 +7,16 @@ import msgspec
 
 from vastskyd.manager.commands.nodes import HEAD_ROLE_HINT
 from vastskyd.manager.commands.snapshots import check_space
+from vastskyd.manager.features.backups.groups import (
+    group_tasks,
+    main_plan,
+    standby_followers,
+    standby_main,
+)
 from vastskyd.manager.features.backups.guards import interrupted
 from vastskyd.manager.features.backups.results import fail_task
 from vastskyd.manager.features.backups.snapshots import no_base, start_backup
 from vastskyd.manager.features.backups.standbys import (
-    origins,
     start_update,
     try_update,
     with_origin,
@@ -23,6 +28,7 @@ from vastskyd.manager.features.backups.state import (
     index_plan,
     names_of,
     namesakes,
+    origins,
     plan_of,
     put_plan,
     results_of,
@@ -43,6 +49,8 @@ from vastskyd.manager.features.backups.times import (
     weekday_of,
 )
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.groups.instants import with_followers
+from vastskyd.manager.state.groups.members import followers_of, main_of
 from vastskyd.manager.state.new_ids import new_volume_id
 from vastskyd.manager.state.node_status import unreachable_hint
 from vastskyd.manager.state.volumes import name_taken
@@ -62,6 +70,7 @@ from vastskyd.model.cluster.backups import (
 )
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.policies import VolumePolicy
+from vastskyd.model.cluster.pools import GROUP_MAX
 from vastskyd.model.cluster.records import COPIES_MAX, Role, Severity, Volume
 from vastskyd.model.errors import (
     BusyError,
@@ -204,18 +213,28 @@ def _check_queue(context: PlanningContext) -> None:
         raise BusyError(f"{TASKS_MAX} backup jobs are running or queued", hint="try again later")
 
 
-def create_backup(context: PlanningContext, request: requests.CreateBackup) -> Job:
-    volume = context.records.volume(request.volume)
-    target = _target_for(context, volume, request.target)
-    if (task := backup_in_progress(context, volume.id, target.name)) is not None:
+def _check_backup(context: PlanningContext, volume: Volume, target: str) -> None:
+    if (task := backup_in_progress(context, volume.id, target)) is not None:
         raise BusyError(
-            f"volume {volume.name} is being backed up to {target.name}",
-            hint=f"wait for it to finish: `vastskyctl job wait {task.id}`",
+            f"volume {volume.name} is being backed up to {target}",
+            hint=f"wait for it to finish: `vastskyctl job wait {task.leader or task.id}`",
         )
-    _check_targets(context, volume, target.name)
+    _check_targets(context, volume, target)
     _check_queue(context)
     if volume.pool is not None:
         check_space(context, volume, volume.pool, "get a snapshot for the backup")
+
+
+def create_backup(context: PlanningContext, request: requests.CreateBackup) -> Job:
+    volume = context.records.volume(request.volume)
+    target = _target_for(context, volume, request.target)
+    for each in with_followers(context.records, volume):
+        _check_backup(context, each, target.name)
+    if main := main_of(context.records, volume):
+        context.warnings.append(
+            f"volume {volume.name} follows {main.name}, which is not in this backup; for the whole"
+            f" group: `vastskyctl backup create {main.name}`"
+        )
     return start_backup(context, volume, target, None, full=request.full)
 
 
@@ -246,6 +265,25 @@ def set_schedule(context: PlanningContext, request: requests.SetBackupSchedule) 
         put_plan(context, volume.id, plan)
         message = f"volume {volume.name} is {what} to {target}"
         context.event(Severity.INFO, "backup-schedule-set", volume.id, message)
+    _schedule_group(context, volume, target, is_on=schedule is not None)
+
+
+def _schedule_group(context: PlanningContext, volume: Volume, target: str, *, is_on: bool) -> None:
+    """Applies a changed schedule to the followers, or warns that it is only a follower's."""
+    for each in followers_of(context.records, volume):
+        if is_on:
+            _check_targets(context, each, target)
+        elif (plan := plan_of(each, target)) is not None and plan.schedule is None:
+            retain(context, each.repository, plan)
+            put_plan(context, each.id, BackupPlan(target=target))
+    if (main := main_of(context.records, volume)) is None:
+        return
+    if main_plan(context, volume, target):
+        message = f"volume {volume.name} is backed up by the schedule of {main.name}"
+        context.warnings.append(f"{message}, which it follows")
+    elif is_on:
+        message = f"volume {volume.name} follows {main.name}, which is not in its backups"
+        context.warnings.append(f"{message}; a schedule of {main.name} covers the whole group")
 
 
 def new_plan(context: PlanningContext, policy: VolumePolicy) -> BackupPlan:
@@ -351,7 +389,20 @@ def _comparable_targets(context: PlanningContext, volume: Volume, name: str) -> 
 
 def delete_backup(context: PlanningContext, request: requests.DeleteBackup) -> Job:
     selector = backup_selector(request.backup, label=True)
-    return start_task(context, _work(context, Operation.DELETE, selector, request.target), selector)
+    work = _work(context, Operation.DELETE, selector, request.target)
+    return start_task(context, msgspec.structs.replace(work, alone=request.alone), selector)
+
+
+def _new_names(request: requests.RestoreBackup) -> tuple[tuple[str, str], ...]:
+    if request.followers and request.alone:
+        raise InvalidError("a restore of one member has no followers", hint="omit one option")
+    if len(request.followers) >= GROUP_MAX:
+        raise InvalidError(f"a volume has at most {GROUP_MAX - 1} followers")
+    pairs = [text.partition("=") for text in request.followers]
+    for original, _, name in pairs:
+        if not name:
+            raise InvalidError(f"{original[:100]!r} has no new name", hint="write FOLLOWER=NAME")
+    return tuple((volume_name(original), volume_name(name)) for original, _, name in pairs)
 
 
 def restore_backup(context: PlanningContext, request: requests.RestoreBackup) -> Job:
@@ -371,7 +422,7 @@ def restore_backup(context: PlanningContext, request: requests.RestoreBackup) ->
         )
     head = _checked_head(context, request.head) if request.head else None
     new = BackedUpVolume(id=new_volume_id(context), name=name, size_bytes=0)
-    work = msgspec.structs.replace(work, volume=new)
+    work = msgspec.structs.replace(work, volume=new, alone=request.alone)
     # The target knows only the names that volumes had at their backups.
     known = context.records.volume_named(work.selector)
     if known is not None and results_of(context, known.repository, work.target).last_backup:
@@ -382,10 +433,16 @@ def restore_backup(context: PlanningContext, request: requests.RestoreBackup) ->
         if "@" in work.selector:
             raise InvalidError("a standby volume follows the latest backup", hint="omit @TIME")
         origin = Origin(target=work.target, volume_id="", every_s=request.every_s)
-    return start_task(context, work, name, new.id, head, copies=request.copies, origin=origin)
+    return start_task(
+        context, work, name, new.id, head, copies=request.copies, origin=origin,
+        new_names=_new_names(request), named_only=request.named_only,
+    )  # fmt: skip
 
 
-def _origin_of(volume: Volume, *, force: bool = False) -> Origin:
+def _origin_of(context: PlanningContext, volume: Volume, *, force: bool = False) -> Origin:
+    if main := standby_main(context, volume):
+        hint = f"name {main.name} instead, which includes its followers"
+        raise ConflictError(f"standby volume {volume.name} follows {main.name}", hint=hint)
     if volume.origin is None:
         hint = "`vastskyctl backup status` lists the standby volumes"
         raise ConflictError(f"volume {volume.name} is not a standby volume", hint=hint)
@@ -395,22 +452,26 @@ def _origin_of(volume: Volume, *, force: bool = False) -> Origin:
 
 
 def update_standby(context: PlanningContext, request: requests.UpdateStandby) -> Job:
-    origin = _origin_of(volume := context.records.volume(request.volume))
+    origin = _origin_of(context, volume := context.records.volume(request.volume))
     _check_interval(request.every_s, "updates")
     _check_queue(context)
-    context.records.put(with_origin(volume, every_s=request.every_s or origin.every_s))
+    for each in (volume, *standby_followers(context, volume)):
+        context.records.put(with_origin(each, every_s=request.every_s or origin.every_s))
     return start_update(context, volume, origin)
 
 
 def promote_volume(context: PlanningContext, request: requests.PromoteVolume) -> Job:
     """Starts or stops the last update. The job ends when the volume's head has released it, or is
     being fenced. A paused standby may have been promoted and written, so it is not updated."""
-    origin = _origin_of(volume := context.records.volume(request.volume), force=request.force)
+    volume = context.records.volume(request.volume)
+    origin = _origin_of(context, volume, force=request.force)
+    if standby_followers(context, volume):
+        context.records.put(volume := with_origin(volume, forced=request.force))
     task, is_paused = update_of(context, volume.id), origin.error and not origin.every_s
     if origin.backup and not request.no_update:
         if task or not is_paused:
             try_update(context, volume, origin)
-    elif task and task.outcome:
+    elif task and all(each.outcome for each in group_tasks(context, task)):
         context.records.update(task, again=False)
     elif task:
         fail_task(context, task, CancelledError(f"volume {volume.name} was promoted"))

@@ -38,6 +38,7 @@ BACKUPS = Extension[PlanningContext](
         Phase.TASKS: (follow_backup_tasks, finish_restores, delete_backup_snapshots),
     },
     has_work=schedule.has_backup_work,
+    after_request=schedule.warn_of_ended_backups,
     on_created=schedule.inherit_schedules,
     on_deleted=state.retain_plans,
     on_data_changed=bases.require_full_backups,

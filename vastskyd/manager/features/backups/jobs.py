@@ -7,6 +7,7 @@ from vastskyd.manager.derived.job_progress import (
     snapshot_progress,
     waiting_for_head,
 )
+from vastskyd.manager.features.backups.groups import led_tasks
 from vastskyd.manager.features.backups.results import fail_task
 from vastskyd.manager.features.backups.standbys import follow_promotion
 from vastskyd.manager.features.backups.state import JOB_KINDS, run_status, update_of
@@ -73,6 +74,11 @@ def _missing_head(context: PlanningContext, task: BackupTask) -> str:
 def _backup_progress(context: PlanningContext, job: Job) -> Progress:
     task = context.records.backup_tasks[job.id]
     volume = own_volume(context, task)
+    unfinished = [each for each in led_tasks(context, task) if not each.outcome]
+    if unfinished and task.head is None and (task.outcome or task.work.followers):
+        other = context.records.jobs[min(unfinished, key=lambda each: not each.head).id]
+        done_bytes = job.total_bytes if task.outcome else 0
+        return done_bytes, joined(f"{other.about}: ", _backup_progress(context, other)[1])
     if task.head is None and not task.outcome and (queued := _queue_note(context, task)):
         return 0, queued
     if volume is None or task.run is not None:

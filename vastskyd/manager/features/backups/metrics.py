@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import Final
 
-from vastskyd.manager.features.backups.standbys import origins
+from vastskyd.manager.features.backups.state import origins
 from vastskyd.manager.features.backups.times import is_outdated
 from vastskyd.manager.features.backups.views import backup_statuses, retained_backups
 from vastskyd.manager.state.context import PlanningContext

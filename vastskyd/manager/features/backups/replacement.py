@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
+from vastskyd.manager.commands.followers import as_follower
 from vastskyd.manager.commands.settings import check_volume
 from vastskyd.manager.rules.deletion import check_deletion
 from vastskyd.manager.rules.legs.bad_sectors import lost_note
@@ -25,7 +26,50 @@ from vastskyd.model.units import MIB
 
 
 def replace_volume(context: PlanningContext, request: ReplaceVolume) -> None:
-    old, new = map(context.records.volume, request.named_volumes())
+    """If the replacement has followers, as a restored group has, they replace the volume's."""
+    records = context.records
+    old, new = map(records.volume, request.named_volumes())
+    followers = followers_of(records, new) if old.id != new.id else []
+    pairs = _pair_followers(context, old, new, followers) if followers else []
+    for each in pairs:
+        part = ReplaceVolume(volume=each[0].id, replacement=each[1].id)
+        for extension in context.extensions:
+            extension.check_request(context, part)
+        _replace(context, *each)
+    heir = _replace(context, old, new)
+    if not followers:
+        context.warnings.extend(_group_notes(context, heir, new))
+    for follower in followers:
+        if records.volumes[follower.id].follows == new.repository:  # it had no counterpart
+            records.put(as_follower(context, replace(follower, follows=""), heir))
+
+
+def _pair_followers(
+    context: PlanningContext, old: Volume, new: Volume, followers: list[Volume]
+) -> list[tuple[Volume, Volume]]:
+    """Returns each follower of the old volume with its replacement, which is named as by a restore
+    unless there is no choice."""
+    if old.follows:
+        raise ConflictError(
+            f"volume {new.name} is followed by {list_names(each.name for each in followers)}, and"
+            " cannot replace a follower",
+            hint=f"replace the main volume instead, or run {leave_command(followers[0])}",
+        )
+    originals = followers_of(context.records, old)
+    if len(originals) == len(followers) == 1:
+        return [(originals[0], followers[0])]
+    by_name = {each.name.removeprefix(f"{new.name}-"): each for each in followers}
+    for each in originals:
+        if each.name not in by_name:
+            raise ConflictError(
+                f"volume {each.name} follows {old.name}, but {new.name} has no follower"
+                f" {new.name}-{each.name} to replace it",
+                hint=f"give its replacement that name, or run {leave_command(each)}",
+            )
+    return [(each, by_name[each.name]) for each in originals]
+
+
+def _replace(context: PlanningContext, old: Volume, new: Volume) -> Volume:
     _check(context, old, new)
     check_name_free(context, name := f"replaced-{old.id}")
     values = values_of(old, KEPT_BY_REPLACEMENT)
@@ -39,9 +83,9 @@ def replace_volume(context: PlanningContext, request: ReplaceVolume) -> None:
     if new.lost_ranges:
         context.warn_always(lost_note(replace(new, name=old.name)))
     context.warnings.extend(_losses(old, new))
-    context.warnings.extend(_group_notes(context, heir, new))
     message = f"volume {new.name} has replaced volume {old.name}, which remains as {name}"
     context.event(Severity.INFO, "volume-renamed", new.id, message)
+    return heir
 
 
 def _losses(old: Volume, new: Volume) -> Iterator[str]:
@@ -84,12 +128,6 @@ def _check(context: PlanningContext, old: Volume, new: Volume) -> None:
                 f"volume {volume.name} has a backup job", hint=f"{WAIT_HINT}, or cancel it"
             )
     check_deletion(context, old)
-    if followers := followers_of(context.records, new):
-        raise ConflictError(
-            f"volume {new.name} is followed by {list_names(each.name for each in followers)}",
-            hint=f"use them to replace the followers of {old.name} first, or release each:"
-            f" {leave_command(followers[0])}",
-        )
     if new.serving is not None:
         hint = f"remove them: `vastskyctl volume serve {new.name} --stop`"
         raise ConflictError(f"volume {new.name} has services of its own", hint=hint)

@@ -4,21 +4,28 @@ A restore writes through an ordinary attachment, so fencing and the write quorum
 complete, the volume appears as `creating`, commands refuse it, and its device has another name.
 """
 
+from collections.abc import Sequence
+
 import msgspec
 
+from vastskyd.manager.features.backups.groups import (
+    group_tasks,
+)
+from vastskyd.manager.features.backups.standby_groups import settle_followers
 from vastskyd.manager.features.backups.standbys import adopt_working_copy, search_again
-from vastskyd.manager.features.backups.state import update_of, usable_heads
+from vastskyd.manager.features.backups.state import start_task, update_of, usable_heads
 from vastskyd.manager.rules.attachment.attach import begin_detach, fence_dead_head
 from vastskyd.manager.rules.deletion import drop_volume
 from vastskyd.manager.rules.legs.copy_changes import described
 from vastskyd.manager.rules.pools.thin_pools import new_pool
 from vastskyd.manager.state.context import PlanningContext, placement_policy
+from vastskyd.manager.state.new_ids import new_volume_id
 from vastskyd.manager.state.space.capacity import VOLUME_MIN_BYTES, rounded_size, wanted_copies
 from vastskyd.manager.state.space.geometry import count_domains, substitutes
 from vastskyd.manager.state.space.new_segments import place_widest
 from vastskyd.manager.state.space.placement import PlacementPolicy
 from vastskyd.manager.state.space.sector_sizes import common_sector_bytes
-from vastskyd.manager.state.support import check_online_hosts
+from vastskyd.manager.state.support import all_managers, check_cluster, check_online_hosts
 from vastskyd.manager.state.volumes import add_volume, check_name_free, new_volume
 from vastskyd.model.cluster.backups import BackedUpVolume, BackupTask, Operation, Origin
 from vastskyd.model.cluster.jobs import JobKind
@@ -33,8 +40,16 @@ from vastskyd.model.cluster.records import (
     Volume,
 )
 from vastskyd.model.cluster.volume_settings import BACKED_UP, values_of
-from vastskyd.model.errors import ConflictError, FailedError, NoSpaceError
-from vastskyd.model.state.backup_state import FoundBackup
+from vastskyd.model.errors import (
+    ConflictError,
+    ExistsError,
+    FailedError,
+    InvalidError,
+    NoSpaceError,
+    VastskyError,
+)
+from vastskyd.model.ids import VolumeId, volume_name
+from vastskyd.model.state.backup_state import FoundBackup, FoundFollower
 from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.times import has_passed
 from vastskyd.model.units import SECTOR_BYTES
@@ -77,7 +92,13 @@ def create_restored_volume(
         layout=layout,
         pool=pool,
         restoring=True,
-        origin=Origin(target=task.work.target, volume_id=backup.volume_id, every_s=every_s),
+        origin=Origin(
+            target=task.work.target,
+            volume_id=backup.volume_id,
+            every_s=every_s,
+            follows=group_tasks(context, task)[0].volume if task.leader else VolumeId(""),
+            alone=task.work.alone,
+        ),
     )
     add_volume(context, volume, placed, metadata_bytes)
     work = msgspec.structs.replace(
@@ -87,6 +108,52 @@ def create_restored_volume(
         volume=msgspec.structs.replace(original, id=volume.id, name=name),
     )
     context.records.update(task, work=work, head=None, run=None, runs=0)
+
+
+def create_restored_followers(
+    context: PlanningContext, task: BackupTask, backup: FoundBackup, found: Sequence[FoundFollower]
+) -> None:
+    """Places the followers of the task's volume, and queues their tasks. Raises a VastskyError."""
+    names = _follower_names(context, task, backup, [each.backup.volume for each in found])
+    if found:
+        _check_hosts(context)
+    for each, name in zip(found, names, strict=True):
+        new = BackedUpVolume(id=new_volume_id(context), name=name, size_bytes=0)
+        work = msgspec.structs.replace(task.work, volume=new, name="")
+        members = {"copies": task.copies, "origin": task.origin, "leader": task.id}
+        job = start_task(context, work, name, new.id, task.wanted_head, **members)
+        own = context.records.backup_tasks[job.id]
+        create_restored_volume(context, own, each.backup, each.volume)
+
+
+def _check_hosts(context: PlanningContext) -> None:
+    try:
+        check_cluster(context, Capability.FOLLOWERS, "restoring a group", all_managers(context))
+    except VastskyError as error:
+        hint = f"{error.hint}; or restore each member with @TIME and --alone"
+        raise ConflictError(error.message, hint=hint) from error
+
+
+def _follower_names(
+    context: PlanningContext, task: BackupTask, backup: FoundBackup, originals: list[str]
+) -> list[str]:
+    given, main = dict(task.new_names), context.records.jobs[task.id].about
+    for unknown in sorted(given.keys() - originals):
+        hint = f"its followers are {', '.join(originals)}" if originals else "omit --follower"
+        raise InvalidError(f"backup {backup.name} has no follower {unknown}", hint=hint)
+    prefix = "" if main in (backup.volume, task.work.name) else f"{main}-"
+    names = [given.get(each, prefix + each) for each in originals]
+    if task.named_only and len(given) < len(originals):
+        options = " ".join(f"--follower {a}={b}" for a, b in zip(originals, names, strict=True))
+        message = f"backup {backup.name} has followers, which only root may restore unnamed"
+        raise InvalidError(message, hint=f"add {options}, or --alone")
+    for original, name in zip(originals, names, strict=True):
+        hint = f"name the follower with --follower {original}=NAME"
+        try:
+            check_name_free(context, volume_name(name))
+        except (ExistsError, InvalidError) as error:  # a script may take Exists for success
+            raise ConflictError(error.message, hint=hint) from error
+    return names
 
 
 def _for_guest(
@@ -130,7 +197,8 @@ def _geometry(
 def finish_restores(context: PlanningContext) -> None:
     """Detaches each restored volume. It is then released if it is complete, or else deleted.
     A standby volume keeps its last backup, and what a rebuild has found is left to the user."""
-    for volume in context.volumes():
+    for each in context.volumes():
+        volume = context.records.volumes[each.id]  # it may have been released with its group
         if not volume.restoring:
             continue
         task, on, origin = update_of(context, volume.id), volume.attachment, volume.origin
@@ -148,7 +216,7 @@ def finish_restores(context: PlanningContext) -> None:
         elif task is None:
             _delete(context, volume)
         else:
-            _release(context, volume, task)
+            _release_group(context, group_tasks(context, task))
 
 
 def _is_writing(task: BackupTask) -> bool:
@@ -184,12 +252,32 @@ def _delete(context: PlanningContext, volume: Volume) -> None:
     context.event(Severity.INFO, "volume-deleted", volume.id, message)
 
 
-def _release(context: PlanningContext, volume: Volume, task: BackupTask) -> None:
+def _release_group(context: PlanningContext, tasks: list[BackupTask]) -> None:
+    """Releases all members in one commit, so that they are never of different instants."""
+    if not all(_is_written(context, each) for each in tasks):
+        return
+    leader, *followers = tasks
+    settle_followers(context, leader, followers)
+    remarks = [_release(context, each) for each in followers]
+    _release(context, leader, "".join(remarks))
+
+
+def _is_written(context: PlanningContext, task: BackupTask) -> bool:
+    if not task.outcome:
+        return False
+    on = context.records.volumes[task.volume].attachment
+    return on is None or (task.work.update and on.state is AttachmentState.UNFENCED)
+
+
+def _release(context: PlanningContext, task: BackupTask, of_followers: str = "") -> str:
+    """Returns what the main volume's job has to report of this follower."""
+    volume = context.records.volumes[task.volume]
+    follows = volume.origin.follows if volume.origin and not task.origin else VolumeId("")
     origin, original = task.origin, task.work.volume
     if origin and volume.origin:
         every_s, now_s = volume.origin.every_s, context.wall_s
         origin = msgspec.structs.replace(origin, every_s=every_s, checked_s=now_s, error="")
-    volume = context.records.update(volume, restoring=False, origin=origin)
+    volume = context.records.update(volume, restoring=False, origin=origin, follows=follows)
     context.records.delete(task)
     if origin is None:
         context.new_volumes.append(volume.id)
@@ -197,9 +285,17 @@ def _release(context: PlanningContext, volume: Volume, task: BackupTask) -> None
         adopt_working_copy(context, volume, original.size_bytes)
     message = f"volume {volume.name} is {task.outcome}"
     context.event(Severity.INFO, "volume-restored", volume.id, message)
+    changes = _changes(volume, original)
     if task.again:
         search_again(context, task)
-        return
+    else:
+        context.end_job(context.records.jobs[task.id], message + changes + of_followers)
+    return task.note + (changes and f"; volume {volume.name}:{changes.removeprefix(';')}")
+
+
+def _changes(volume: Volume, original: BackedUpVolume | None) -> str:
+    """Returns remarks on how the volume differs from its original."""
+    message = ""
     had_parity = original is not None and any(
         each == original.layout and traits.parity_legs for each, traits in LAYOUTS.items()
     )
@@ -218,4 +314,4 @@ def _release(context: PlanningContext, volume: Volume, task: BackupTask) -> None
             f"; it had {before}-byte sectors and now has {volume.sector_bytes}-byte sectors, so"
             f" read its partitions with `losetup --partscan --sector-size {before}`"
         )
-    context.end_job(context.records.jobs[task.id], message)
+    return message

@@ -12,7 +12,20 @@ from vastskyd.manager.features.backups.findings import (
     record_check,
     record_contents,
 )
-from vastskyd.manager.features.backups.restores import create_restored_volume
+from vastskyd.manager.features.backups.groups import (
+    followers_note,
+    group_tasks,
+    led_tasks,
+)
+from vastskyd.manager.features.backups.restores import (
+    create_restored_followers,
+    create_restored_volume,
+)
+from vastskyd.manager.features.backups.standby_groups import (
+    is_up_to_date,
+    join_update,
+    match_followers,
+)
 from vastskyd.manager.features.backups.standbys import (
     queue_update,
     record_attempt,
@@ -29,6 +42,7 @@ from vastskyd.manager.features.backups.state import (
     results_of,
     run_status,
     start_task,
+    update_of,
 )
 from vastskyd.manager.features.backups.times import DAY_S, next_time_s
 from vastskyd.manager.rules.legs.bad_sectors import lost_hint, lost_note
@@ -78,7 +92,23 @@ def end_task(context: PlanningContext, task: BackupTask, message: str) -> None:
 
 
 def fail_task(context: PlanningContext, task: BackupTask, error: VastskyError) -> None:
-    """Fails the job. Other rules then delete its snapshot, or its incomplete volume."""
+    """Fails the jobs of the task's group. Other rules then delete their snapshots, or their
+    incomplete volumes."""
+    leader, *followers = group_tasks(context, task)
+    for each in followers:
+        release_source(context, each)
+        context.records.delete(each)
+        other = from_code(error.code, f"job {task.id} of its group has failed", "")
+        context.fail_job(context.records.jobs[each.id], error if each.id == task.id else other)
+    if task.leader and not task.failure:
+        name = context.records.jobs[task.id].about.partition("@")[0]
+        error = from_code(error.code, f"volume {name}: {error.message}", error.hint)
+    _fail_leader(context, leader, task, error)
+
+
+def _fail_leader(
+    context: PlanningContext, task: BackupTask, failed: BackupTask, error: VastskyError
+) -> None:
     job, work = context.records.jobs[task.id], task.work
     release_source(context, task)
     context.records.delete(task)
@@ -97,11 +127,11 @@ def fail_task(context: PlanningContext, task: BackupTask, error: VastskyError) -
             put_plan(context, task.volume, _with_next_time(context, plan))
     elif work.operation is Operation.BACK_UP:
         if volume is not None:
-            record_failure(context, volume, work.target, error, _cause(context, task, volume))
+            record_failure(context, volume, work.target, error, _cause(context, failed, volume))
     elif isinstance(error, DamagedError) and work.operation is not Operation.OPEN:
         if work.operation is Operation.RESTORE:
-            source, damage = work.selector.partition("@")[0], error.message[:ERROR_LENGTH_MAX]
-            change_results(context, source, work.target, damage=damage)
+            source = failed.work.selector.partition("@")[0]
+            change_results(context, source, work.target, damage=error.message[:ERROR_LENGTH_MAX])
         message = f"{job.about} on target {work.target}: {error.message}"
         context.event(Severity.ERROR, "backup-damaged", job.subject, message)
     elif work.operation is Operation.MAINTAIN:
@@ -223,7 +253,9 @@ def _backed_up(context: PlanningContext, task: BackupTask, status: RunStatus) ->
         maintained_s=context.wall_s if is_maintenance_due else plan.maintained_s or context.wall_s,
     )
     put_plan(context, task.volume, plan)
-    message = f"backup {backup.name} is on {work.target}; {format_size(backup.added_bytes)} added"
+    for each in status.followers:
+        _forget_backup(context, work.target, each.backup)
+    message = _backup_result(context, work, backup)
     context.event(Severity.INFO, "backup-created", task.volume, message)
     if work.keep is not None and not pending_restore(context, task):  # its lock prevents removal
         _record_pruning(context, task, "retention_error", status.message)
@@ -242,6 +274,13 @@ def _backed_up(context: PlanningContext, task: BackupTask, status: RunStatus) ->
         start_task(context, maintenance, backup.volume, task.volume)
 
 
+def _backup_result(context: PlanningContext, work: Work, backup: FoundBackup) -> str:
+    plans = [results_of(context, each, work.target) for each in work.followers]
+    followers = followers_note([plan.last_backup.partition("@")[0] for plan in plans])
+    added = format_size(backup.added_bytes + sum(plan.added_bytes for plan in plans))
+    return f"backup {backup.name} is on {work.target}{followers}; {added} added"
+
+
 def _is_maintenance_due(context: PlanningContext, plan: BackupPlan, work: Work) -> bool:
     """Returns whether to prune. A failure is retried after a day, or after a manual backup."""
     if plan.prune_error and work.keep is None:
@@ -255,20 +294,28 @@ def _found(context: PlanningContext, task: BackupTask, status: RunStatus) -> Non
     if not names_of(results_of(context, backup.volume_id, target)):
         change_results(context, backup.volume_id, target, names=(backup.volume,))
     if task.work.update:
-        _found_update(context, task, backup, status.rivals)
+        _found_update(context, task, backup, status)
     elif foreign := [each for each in status.rivals if not owner_of(context.records, each)]:
         raise ambiguous(task.work.name, [f"{backup.volume_id} (this cluster's)", *foreign])
     else:
+        task = msgspec.structs.replace(task, note=status.message)
         create_restored_volume(context, task, backup, status.volume)
+        create_restored_followers(context, task, backup, status.followers)
 
 
 def _found_update(
-    context: PlanningContext, task: BackupTask, backup: FoundBackup, successors: tuple[str, ...]
+    context: PlanningContext, task: BackupTask, backup: FoundBackup, status: RunStatus
 ) -> None:
     """Applies the original's last backup even if the update then fails because of a successor."""
-    if backup.id != task.work.applied:
+    volume, successors = context.records.volumes[task.volume], status.rivals
+    followers = match_followers(context, volume, [each.backup for each in status.followers])
+    if backup.id != task.work.applied or not is_up_to_date(context, volume, followers):
         again = task.again or bool(successors)
         queue_update(context, msgspec.structs.replace(task, again=again), backup)
+        for follower, its_backup in followers:
+            if own := update_of(context, follower.id):
+                fail_task(context, own, CancelledError(f"it now follows {volume.name}"))
+            join_update(context, task, follower.id, its_backup)
     elif task.again:
         search_again(context, task)
     elif successors:
@@ -277,7 +324,7 @@ def _found_update(
             hint=f"to follow that one: `vastskyctl backup restore {successors[-1]} NEW --standby`",
         )
     else:
-        record_attempt(context, volume := context.records.volumes[task.volume])
+        record_attempt(context, volume)
         end_task(context, task, f"volume {volume.name} equals the latest backup, {backup.name}")
 
 
@@ -293,17 +340,19 @@ def _suspicion(context: PlanningContext, target: str, backups: tuple[FoundBackup
 def _restored(context: PlanningContext, task: BackupTask, status: RunStatus) -> None:
     """Records the outcome. The job ends when the volume is detached (restores.py)."""
     backup, volume = _the_backup(status), context.records.volumes[task.volume]
-    outcome = f"restored from backup {backup.name} on {task.work.target}"
+    followers = followers_note([context.records.jobs[t.id].about for t in led_tasks(context, task)])
+    outcome = f"restored from backup {backup.name} on {task.work.target}{followers}"
     original = owner_of(context.records, backup.volume_id)
     if task.origin or task.work.update:
         volume = with_origin(volume, backup=backup.name, backup_id=backup.id, made_s=backup.made_s)
         task = msgspec.structs.replace(task, origin=volume.origin)
-        outcome = f"a standby of backup {backup.name}; {format_size(status.done_bytes)} copied"
-    elif original is not None and any(plan.schedule for plan in original.backups):
+        copied = format_size(status.done_bytes)
+        outcome = f"a standby of backup {backup.name}{followers}; {copied} copied"
+    elif original and not task.leader and any(plan.schedule for plan in original.backups):
         outcome += f"; it does not inherit the backup schedule of {original.name} without"
         outcome += f" `vastskyctl volume replace {original.name} {volume.name}`"
-    outcome += _suspicion(context, task.work.target, status.backups)
-    context.records.update(task, head=None, run=None, outcome=outcome)
+    note = (task.note and f"; {task.note}") + _suspicion(context, task.work.target, status.backups)
+    context.records.update(task, head=None, run=None, outcome=outcome + note, note=note)
 
 
 def _change_plan(context: PlanningContext, task: BackupTask, **members: object) -> None:
@@ -350,19 +399,29 @@ def _repaired(context: PlanningContext, task: BackupTask, status: RunStatus) -> 
     end_task(context, task, message)
 
 
-def _deleted(context: PlanningContext, task: BackupTask, status: RunStatus) -> None:
-    backup = _the_backup(status)
-    volume = owner_of(context.records, backup.volume_id)
-    owner = msgspec.structs.replace(task, volume=volume.id if volume else VolumeId(""))
-    plan = results_of(context, backup.volume_id, task.work.target)
-    change = partial(change_results, context, backup.volume_id, plan.target)
+def _forget_backup(context: PlanningContext, target: str, backup: FoundBackup) -> None:
+    plan = results_of(context, backup.volume_id, target)
+    change = partial(change_results, context, backup.volume_id, target)
     if plan.mismatched == backup.name:
         change(mismatch="", mismatched="")
     if plan.last_backup == backup.name:
         change(base=0, last_backup="", last_success_s=0.0, added_bytes=0)
+
+
+def _deleted(context: PlanningContext, task: BackupTask, status: RunStatus) -> None:
+    backup, followers = _the_backup(status), [each.backup for each in status.followers]
+    volume = owner_of(context.records, backup.volume_id)
+    owner = msgspec.structs.replace(task, volume=volume.id if volume else VolumeId(""))
+    for each in (backup, *followers):
+        _forget_backup(context, task.work.target, each)
     for found in status.repositories or ():
-        record_contents(context, plan.target, found)
+        record_contents(context, task.work.target, found)
     message = f"backup {backup.name} is deleted from {task.work.target}"
+    message += followers_note([each.volume for each in followers])
+    if backup.followers and task.work.alone:
+        message += "; the backups of its followers remain"
+    elif backup.follows:
+        message += "; its group can no longer be restored to that time"
     context.event(Severity.INFO, "backup-deleted", backup.volume_id, message)
     _record_pruning(context, owner, "prune_error", status.message)
     if status.message:

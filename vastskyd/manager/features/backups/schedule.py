@@ -4,6 +4,9 @@ from collections import Counter
 
 import msgspec
 
+from vastskyd.manager.features.backups.groups import (
+    main_plan,
+)
 from vastskyd.manager.features.backups.results import record_failure
 from vastskyd.manager.features.backups.snapshots import has_backup_devices_in_use, start_backup
 from vastskyd.manager.features.backups.standbys import is_update_due
@@ -11,11 +14,14 @@ from vastskyd.manager.features.backups.state import backup_in_progress, index_pl
 from vastskyd.manager.features.backups.times import is_ahead, is_due, next_time_s
 from vastskyd.manager.features.objects.state import part_of, store_of
 from vastskyd.manager.rules.attachment.detached_repair import RepairCheck
+from vastskyd.manager.rules.pools.thin_pools import is_in_transition
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.groups.instants import with_followers
 from vastskyd.manager.state.identities import claimants
+from vastskyd.model.api.requests import ChangeRequest, SetFollow
 from vastskyd.model.cluster.backups import BackupPlan, BackupSchedule, Operation
 from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT
-from vastskyd.model.cluster.records import Volume
+from vastskyd.model.cluster.records import Volume, VolumeState
 from vastskyd.model.errors import ConflictError, NoSpaceError
 from vastskyd.model.ids import NodeId
 
@@ -29,8 +35,12 @@ def has_backup_work(context: PlanningContext, volume: Volume) -> bool:
     if volume.restoring or volume.backup_source is not None or has_backup_devices_in_use(volume):
         return True
     wall_s = context.wall_s
-    plans = (is_due(plan, wall_s) or is_ahead(plan, wall_s) for plan in volume.backups)
-    return any(plans) or is_update_due(volume, wall_s)
+    plans = (_is_due(context, volume, plan) or is_ahead(plan, wall_s) for plan in volume.backups)
+    return any(plans) or is_update_due(context, volume)
+
+
+def _is_due(context: PlanningContext, volume: Volume, plan: BackupPlan) -> bool:
+    return is_due(plan, context.wall_s) and not main_plan(context, volume, plan.target)
 
 
 def start_due_backups(context: PlanningContext) -> None:
@@ -42,7 +52,7 @@ def start_due_backups(context: PlanningContext) -> None:
                 due_s = next_time_s(plan.schedule, context.wall_s)
                 schedule = msgspec.structs.replace(plan.schedule, due_s=due_s)
                 put_plan(context, volume.id, msgspec.structs.replace(plan, schedule=schedule))
-            elif plan.schedule is not None and is_due(plan, context.wall_s):
+            elif plan.schedule is not None and _is_due(context, volume, plan):
                 due.append((plan.schedule.due_s, volume.id, plan.target, plan, plan.schedule))
     started = _backups_by_head(context) if due else Counter()
     for _, volume_id, target, plan, schedule in sorted(due):
@@ -54,16 +64,25 @@ def start_due_backups(context: PlanningContext) -> None:
         )
         if (
             has_place
-            and INCOMPLETE_IMPORT not in volume.labels
-            and claimants(context.records, volume.repository) == [volume]
             and not _awaits_index(context, volume, target)
-            and _is_readable(context, volume, head)
-            and backup_in_progress(context, volume_id, target) is None
+            and _can_start(context, volume, target)
             and not context.has_started_enough(volume_id)
         ):
             context.started.add(f"backup of {volume_id}")
             started[head, target] += 1
             _start(context, volume, plan, schedule)
+
+
+def _can_start(context: PlanningContext, volume: Volume, target: str) -> bool:
+    members = with_followers(context.records, volume)
+    is_changing = (is_in_transition(v) or v.state is VolumeState.CREATING for v in members)
+    return not (members[1:] and any(is_changing)) and all(
+        INCOMPLETE_IMPORT not in each.labels
+        and claimants(context.records, each.repository) == [each]
+        and _is_readable(context, each, _head_of(each))
+        and backup_in_progress(context, each.id, target) is None
+        for each in members
+    )
 
 
 def _awaits_index(context: PlanningContext, volume: Volume, target: str) -> bool:
@@ -82,6 +101,20 @@ def inherit_schedules(context: PlanningContext, volume: Volume) -> None:
             put_plan(context, volume.id, BackupPlan(target=target, schedule=schedule))
 
 
+def warn_of_ended_backups(context: PlanningContext, request: ChangeRequest) -> None:
+    """Warns if a volume has left the group by whose schedules it was backed up."""
+    for old, new in context.records.updates() if isinstance(request, SetFollow) else ():
+        if not (isinstance(old, Volume) and isinstance(new, Volume)):
+            continue
+        for plan in new.backups:
+            is_covered = plan.schedule or main_plan(context, new, plan.target)
+            if main_plan(context, old, plan.target) and not is_covered:
+                context.warnings.append(
+                    f"volume {new.name} is no longer backed up to {plan.target}; to continue:"
+                    f" `vastskyctl backup schedule {new.name} --to {plan.target} --every TIME`"
+                )
+
+
 def _is_readable(context: PlanningContext, volume: Volume, head: NodeId) -> bool:
     """Returns whether a head can read the volume now. Otherwise it must not occupy the queue."""
     if head:
@@ -96,12 +129,13 @@ def _head_of(volume: Volume) -> NodeId:
 
 def _backups_by_head(context: PlanningContext) -> Counter[tuple[NodeId, str]]:
     """Counts the backups by head and target, except those that wait while their volume is read for
-    another task, whose target may be slow."""
+    another task, whose target may be slow. A group counts once."""
     volumes = context.records.volumes
     return Counter(
         (_head_of(volumes[task.volume]), task.work.target)
         for task in context.records.backup_tasks.values()
         if task.work.operation is Operation.BACK_UP and task.volume in volumes
+        if not task.leader
         if task.head or volumes[task.volume].backup_source is None
     )
 

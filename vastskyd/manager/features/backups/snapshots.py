@@ -5,15 +5,22 @@ deleted as soon as neither a task nor a plan refers to it, which covers every wa
 """
 
 from datetime import UTC, datetime
+from typing import Any
 
 import msgspec
 
 from vastskyd.manager.commands.snapshots import check_steps, ensure_pool
 from vastskyd.manager.features.backups.state import put_plan, run_status, start_task, tasks_of
-from vastskyd.manager.rules.pools.thin_pools import with_step, without_device
+from vastskyd.manager.rules.pools.thin_pools import (
+    check_one_instant,
+    join_snapshots,
+    with_step,
+    without_device,
+)
 from vastskyd.manager.state.clones import check_copied
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.encryption import check_formatted
+from vastskyd.manager.state.groups.instants import with_followers
 from vastskyd.manager.state.leg_status import may_be_outdated
 from vastskyd.manager.state.lost_legs import waiting_error
 from vastskyd.manager.state.pools import is_thin, pool_report
@@ -23,7 +30,7 @@ from vastskyd.manager.state.space.sector_sizes import sector_bytes
 from vastskyd.manager.state.volumes import check_created
 from vastskyd.model.cluster.backups import BackedUpVolume, BackupTarget, Keep, Operation, Work
 from vastskyd.model.cluster.jobs import Job
-from vastskyd.model.cluster.pools import Pool, StepKind
+from vastskyd.model.cluster.pools import StepKind
 from vastskyd.model.cluster.records import Severity, Volume
 from vastskyd.model.cluster.volume_settings import BACKED_UP, values_of
 from vastskyd.model.errors import ConflictError
@@ -38,18 +45,38 @@ def start_backup(
     *,
     full: bool = False,
 ) -> Job:
-    """Records the backup's snapshot, and starts its job. Raises ConflictError or NoSpaceError."""
-    if refusal := waiting_error(context, volume):
-        raise refusal
-    had_pool, note = volume.pool is not None, ""
-    volume, pool = _with_pool(context, volume)
-    if not had_pool:
-        raw = format_size(extent_bytes(context, volume.growing))
-        note = f"volume {volume.name} now has a thin pool, for which {raw} were allocated on disks"
-    pool = with_step(pool, StepKind.SNAPSHOT, pool.device)
+    """Records the snapshots of the volume and its followers, and returns the job that ends when all
+    are backed up. Raises ConflictError or NoSpaceError, and has then started nothing."""
+    members = with_followers(context.records, volume)
+    if members[1:]:
+        check_one_instant(context, members)
+    notes = [_ensure_pool(context, each) for each in members]
+    main, *followers = members = [_with_snapshot(context.records.volumes[v.id]) for v in members]
+    if followers:
+        join_snapshots(context, members)
+    else:
+        context.records.put(main)
+    work = _work(context, main, target, keep, followers=tuple(v.repository for v in followers))
+    note = "; ".join(filter(None, notes))
+    job = start_task(context, work, f"{main.name}@{work.label}", main.id, full=full, note=note)
+    for each in followers:  # the main volume's run applies the retention to all
+        work = _work(context, each, target, keep and Keep(), follows=main.repository)
+        start_task(context, work, f"{each.name}@{work.label}", each.id, full=full, leader=job.id)
+    return job
+
+
+def _with_snapshot(volume: Volume) -> Volume:
+    assert volume.pool is not None  # noqa: S101 - by _ensure_pool
+    pool = with_step(volume.pool, StepKind.SNAPSHOT, volume.pool.device)
     pool = msgspec.structs.replace(pool, backups=(*pool.backups, pool.last))
-    context.records.update(volume, pool=pool)
-    work = Work(
+    return msgspec.structs.replace(volume, pool=pool)
+
+
+def _work(
+    context: PlanningContext, volume: Volume, target: BackupTarget, keep: Keep | None, **group: Any
+) -> Work:
+    assert volume.pool is not None  # noqa: S101 - it has the snapshot
+    return Work(
         operation=Operation.BACK_UP,
         target=target.name,
         access=target.access,
@@ -65,12 +92,12 @@ def start_backup(
             **values_of(volume, BACKED_UP),
         ),
         identity=volume.identity,
-        device=pool.last,
+        device=volume.pool.last,
         label=datetime.fromtimestamp(context.wall_s, UTC).strftime("%Y%m%d-%H%M%S"),
         made_s=context.wall_s,
         keep=keep,
+        **group,
     )
-    return start_task(context, work, f"{volume.name}@{work.label}", volume.id, full=full, note=note)
 
 
 def no_base(volume: Volume, target: str) -> ConflictError:
@@ -80,13 +107,20 @@ def no_base(volume: Volume, target: str) -> ConflictError:
     )
 
 
-def _with_pool(context: PlanningContext, volume: Volume) -> tuple[Volume, Pool]:
+def _ensure_pool(context: PlanningContext, volume: Volume) -> str:
+    """Checks that the volume can get a snapshot. Returns a remark if it has needed a pool."""
+    if refusal := waiting_error(context, volume):
+        raise refusal
     check_copied(context, volume, "be backed up")
     check_formatted(volume, "be backed up")
     check_created(volume)
-    volume, pool = ensure_pool(context, volume)
-    check_steps(volume, pool)
-    return volume, pool
+    changed, pool = ensure_pool(context, volume)
+    check_steps(changed, pool)
+    if volume.pool is not None:
+        return ""
+    context.records.put(changed)
+    raw = format_size(extent_bytes(context, changed.growing))
+    return f"volume {volume.name} now has a thin pool, for which {raw} were allocated on disks"
 
 
 def has_backup_devices_in_use(volume: Volume) -> bool:

@@ -4,11 +4,10 @@ An update writes to a hidden snapshot, which replaces the volume's thin device w
 So the record of the pool always names one complete backup, however an update ends.
 """
 
-from collections.abc import Iterator
-
 import msgspec
 
 from vastskyd.manager.commands.snapshots import check_steps
+from vastskyd.manager.features.backups.groups import followers_note, standby_followers, standby_main
 from vastskyd.manager.features.backups.state import find_target, start_task, update_of
 from vastskyd.manager.rules.pools.growth import begin_growth
 from vastskyd.manager.rules.pools.thin_pools import with_step
@@ -20,7 +19,7 @@ from vastskyd.model.cluster.backups import BackedUpVolume, BackupTask, Operation
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.pools import StepKind
 from vastskyd.model.cluster.records import Severity, Volume
-from vastskyd.model.errors import NotFoundError, VastskyError, from_code
+from vastskyd.model.errors import ConflictError, NotFoundError, VastskyError, from_code
 from vastskyd.model.state.backup_state import FoundBackup
 from vastskyd.model.state.desired_state import VolumeSpec
 from vastskyd.model.times import has_passed
@@ -29,26 +28,21 @@ from vastskyd.model.times import has_passed
 _TASKS_MAX = 128
 
 
-def origins(context: PlanningContext) -> Iterator[tuple[Volume, Origin]]:
-    volumes = (context.records.volumes[each] for each in sorted(context.records.indexes.scheduled))
-    return ((each, each.origin) for each in volumes if each.origin)
-
-
 def with_origin(volume: Volume, **members: object) -> Volume:
     origin = volume.origin and msgspec.structs.replace(volume.origin, **members)
     return msgspec.structs.replace(volume, origin=origin)
 
 
-def is_update_due(volume: Volume, wall_s: float) -> bool:
+def is_update_due(context: PlanningContext, volume: Volume) -> bool:
     origin = volume.origin
-    if not (origin and origin.backup and origin.every_s > 0):
+    if not (origin and origin.backup and origin.every_s > 0) or standby_main(context, volume):
         return False
-    return has_passed(origin.every_s, origin.checked_s, wall_s)
+    return has_passed(origin.every_s, origin.checked_s, context.wall_s)
 
 
 def start_due_updates(context: PlanningContext) -> None:
     for volume in context.volumes():
-        is_due = is_update_due(volume, context.wall_s) and not volume.restoring
+        is_due = is_update_due(context, volume) and not volume.restoring
         has_place = is_due and len(context.records.backup_tasks) < _TASKS_MAX
         if volume.origin and has_place and not update_of(context, volume.id):
             try_update(context, volume, volume.origin)
@@ -76,6 +70,7 @@ def start_update(context: PlanningContext, volume: Volume, origin: Origin) -> Jo
         selector=origin.volume_id,
         update=True,
         applied=origin.backup_id,
+        alone=origin.alone,
     )
     return start_task(context, work, volume.name, volume.id)
 
@@ -154,16 +149,41 @@ def refuse_promotion(context: PlanningContext, task: BackupTask, error: VastskyE
 
 
 def follow_promotion(context: PlanningContext, job: Job) -> None:
+    """Promotes the volume and its followers in one commit."""
     volume = context.job_volume(job)
-    if volume.origin and not volume.restoring and not update_of(context, volume.id):
-        context.records.update(volume, origin=None)
-        context.new_volumes.append(volume.id)
-        contents = f"equals backup {volume.origin.backup}" if volume.origin.backup else ""
-        message = f"volume {volume.name} is promoted, and {contents or 'may be incomplete'}"
-        if contents and volume.origin.error:
-            message += f"; a newer backup may exist, but it was not updated: {volume.origin.error}"
-        context.event(Severity.INFO, "volume-promoted", volume.id, message)
-        context.end_job(job, message)
+    followers = standby_followers(context, volume)
+    is_busy = any(each.restoring or update_of(context, each.id) for each in (volume, *followers))
+    if (origin := volume.origin) is None or is_busy:
+        return
+    differences = _differences(origin, followers)
+    if differences and not origin.forced:
+        raise ConflictError(
+            f"volume {volume.name} is not promoted, because it {_contents(origin)}{differences}",
+            hint=f"update it: `vastskyctl backup update {volume.name}`; or use --force",
+        )
+    context.records.update(volume, origin=None)
+    for each in followers:
+        context.records.update(each, origin=None, follows=volume.repository)
+    context.new_volumes.extend(each.id for each in (volume, *followers))
+    names = followers_note([each.name for each in followers])
+    message = f"volume {volume.name} is promoted{names}, and {_contents(origin)}{differences}"
+    if origin.backup and origin.error:
+        message += f"; a newer backup may exist, but it was not updated: {origin.error}"
+    context.event(Severity.INFO, "volume-promoted", volume.id, message)
+    context.end_job(job, message)
+
+
+def _contents(origin: Origin) -> str:
+    return f"equals backup {origin.backup}" if origin.backup else "may be incomplete"
+
+
+def _differences(origin: Origin, followers: list[Volume]) -> str:
+    """Names the followers of another instant, as after a recovery or a failed first update."""
+    return "".join(
+        f", but {each.name} {_contents(each.origin)}"
+        for each in followers
+        if each.origin and each.origin.made_s != origin.made_s
+    )
 
 
 def recover_origin(volume: Volume, evidence: Evidence) -> Recovered:

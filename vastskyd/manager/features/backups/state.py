@@ -15,6 +15,7 @@ from vastskyd.model.cluster.backups import (
     BackupTarget,
     BackupTask,
     Operation,
+    Origin,
     RetainedBackups,
     Work,
 )
@@ -149,6 +150,11 @@ def volumes_with_plans(context: PlanningContext) -> Iterator[Volume]:
     return (volume for volume in volumes if volume.backups)
 
 
+def origins(context: PlanningContext) -> Iterator[tuple[Volume, Origin]]:
+    volumes = (context.records.volumes[each] for each in sorted(context.records.indexes.scheduled))
+    return ((each, each.origin) for each in volumes if each.origin)
+
+
 def tasks_of(context: PlanningContext, volume: VolumeId) -> list[BackupTask]:
     return [task for task in context.records.backup_tasks.values() if task.volume == volume]
 
@@ -184,7 +190,17 @@ def may_share_repository(context: PlanningContext, one: BackupTask, other: Backu
         or (is_copying and is_unknown)
         or _selects(context, one, other_volume)
         or _selects(context, other, volume)
+        or _removes_from(context, one, volume, other_volume)
+        or _removes_from(context, other, other_volume, volume)
     )
+
+
+def _removes_from(context: PlanningContext, task: BackupTask, own: str, repository: str) -> bool:
+    """Returns whether the task of a main volume may remove backups of this follower."""
+    if task.work.operation is not Operation.DELETE:
+        return repository in task.work.followers
+    follower = owner_of(context.records, repository)
+    return follower is not None and follower.follows == own
 
 
 def _selects(context: PlanningContext, task: BackupTask, volume: str) -> bool:

@@ -6,9 +6,14 @@ at a time. In a repository, restores run beside each other and beside a backup, 
 and go before all other tasks. Opening a target is short, and does not wait for other tasks.
 """
 
+from collections.abc import Iterator
+
 import msgspec
 
 from vastskyd.manager.features.backups.bases import is_incremental, legs_mark
+from vastskyd.manager.features.backups.groups import (
+    led_tasks,
+)
 from vastskyd.manager.features.backups.results import (
     CHECKS,
     fail_task,
@@ -56,8 +61,9 @@ from vastskyd.model.errors import (
     NoSpaceError,
     UnreachableError,
     VastskyError,
+    from_code,
 )
-from vastskyd.model.ids import NodeId
+from vastskyd.model.ids import NodeId, VolumeId
 
 RUNS_MAX = 5
 START_TIMEOUT_S = 600.0
@@ -69,14 +75,19 @@ _LEAVING = (AttachmentState.DETACHING, AttachmentState.UNFENCED)
 
 
 def follow_backup_tasks(context: PlanningContext) -> None:
-    tasks = context.records.backup_tasks
-    for task in list(tasks.values()):
+    for task in _remaining(context, list(context.records.backup_tasks.values())):
         if not task.outcome:
             _follow(context, task)
     queued = [t for t in context.records.backup_tasks.values() if not (t.head or t.outcome)]
-    for task in sorted(queued, key=lambda t: (t.work.operation not in RESTORE_STEPS, t.number)):
+    queued.sort(key=lambda t: (t.work.operation not in RESTORE_STEPS, t.number))
+    for task in _remaining(context, queued):
         if blocker(context, task) is None and (heads := free_heads(context, task)):
             _assign(context, task, heads[0])
+
+
+def _remaining(context: PlanningContext, tasks: list[BackupTask]) -> Iterator[BackupTask]:
+    """Skips the tasks that have failed with another one of their group meanwhile."""
+    return (task for task in tasks if task.id in context.records.backup_tasks)
 
 
 def own_volume(context: PlanningContext, task: BackupTask) -> Volume | None:
@@ -97,10 +108,13 @@ def _active(context: PlanningContext) -> list[BackupTask]:
 
 
 def blocker(context: PlanningContext, task: BackupTask) -> BackupTask | None:
-    """Returns a task that needs the same repository first, or reads a snapshot of its volume."""
+    """Returns a task that needs the same repository first, or reads a snapshot of its volume.
+    A main volume is backed up last, so that its backup proves those of its followers."""
     operation = task.work.operation
     if operation is Operation.OPEN:
         return None
+    if task.work.followers and (followers := led_tasks(context, task)):
+        return followers[0]
     if operation not in _SHARING and (restore := pending_restore(context, task)):
         return restore
     for other in _active(context):
@@ -120,6 +134,8 @@ def possible_heads(context: PlanningContext, task: BackupTask) -> list[NodeId]:
         on = volume.attachment
         if volume.state is not VolumeState.AVAILABLE or (volume.pool and not has_metadata(volume)):
             return []
+        if volume.pool and (volume.id, task.work.device) in _unconfirmed(volume.pool):
+            return []
         if task.work.update:  # each run starts with a new working copy
             heads = [] if on or volume.restoring else heads
         elif on is not None:
@@ -134,6 +150,11 @@ def possible_heads(context: PlanningContext, task: BackupTask) -> list[NodeId]:
         and statuses[head].fresh
         and (volume is None or statuses[head].can_use(volume, context.records.the_cluster()))
     ]
+
+
+def _unconfirmed(pool: Pool) -> list[tuple[VolumeId, int]]:
+    """Returns the snapshots that are not yet known to be of one instant."""
+    return [(each.volume, each.device) for each in pool.group]
 
 
 def rival_on(context: PlanningContext, task: BackupTask, head: NodeId) -> BackupTask | None:
@@ -235,6 +256,8 @@ def _obstacle(context: PlanningContext, task: BackupTask) -> VastskyError | None
     if is_gone and (task.work.update or _needs_device(task.work)):
         name = context.records.jobs[task.id].about.partition("@")[0]
         return ConflictError(f"volume {name} was deleted")
+    if task.failure:
+        return from_code(*task.failure)
     on = None if volume is None else volume.user_attachment()
     needed = on.head if on is not None and operation is Operation.RESTORE else task.wanted_head
     if needed is not None and (needed not in context.records.nodes or context.is_gone(needed)):
@@ -334,7 +357,7 @@ def _prepare_backup(
     if not task.runs:  # a later run may only find what this one has stored
         task = msgspec.structs.replace(task, full=is_full, legs=legs_mark(volume.segments))
     work = msgspec.structs.replace(task.work, base=0 if is_full else plan.base)
-    if work.keep is not None:
+    if work.keep is not None and not work.follows:
         work = msgspec.structs.replace(work, keep=_retention(context, task, volume))
     index = index_plan(context, volume, plan.target).schedule
     if index is not None and plan.schedule is not None:
@@ -346,7 +369,9 @@ def _retention(context: PlanningContext, task: BackupTask, volume: Volume) -> Ke
     """Returns the schedule's current retention. Nothing expires while a restore may need it, or
     while it may be the last backup without damage."""
     plan = plan_of(volume, task.work.target)
-    if plan is None or plan.schedule is None or plan.damage or plan.mismatch:
+    repositories = (volume.repository, *task.work.followers)
+    results = (results_of(context, each, task.work.target) for each in repositories)
+    if plan is None or plan.schedule is None or any(r.damage or r.mismatch for r in results):
         return Keep()
     if unprotected_successor(context, volume, plan):
         return Keep()
@@ -354,7 +379,7 @@ def _retention(context: PlanningContext, task: BackupTask, volume: Volume) -> Ke
         target, source = repository_of(context, other)
         # Before the backup is found, its name may be any former name of the volume.
         may_need = (other.work.operation is Operation.FIND and not other.work.update) or (
-            other.work.operation is Operation.RESTORE and source == volume.repository
+            other.work.operation is Operation.RESTORE and source in repositories
         )
         if may_need and target == plan.target:
             return Keep()

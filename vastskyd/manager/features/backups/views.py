@@ -5,12 +5,17 @@ from collections.abc import Iterator
 import msgspec
 
 from vastskyd.manager.features.backups.bases import full_every_s, is_incremental
+from vastskyd.manager.features.backups.groups import (
+    main_plan,
+    standby_followers,
+    standby_main,
+)
 from vastskyd.manager.features.backups.guards import interrupted
-from vastskyd.manager.features.backups.standbys import origins
 from vastskyd.manager.features.backups.state import (
     all_results,
     backup_in_progress,
     names_of,
+    origins,
     plan_of,
     unprotected_successor,
     volumes_with_plans,
@@ -117,6 +122,10 @@ def with_backups(context: PlanningContext, volume: Volume, view: VolumeView) -> 
     if origin := volume.origin:
         members = msgspec.structs.asdict(origin) | {"late": is_outdated(origin, context.wall_s)}
         view = msgspec.structs.replace(view, origin=msgspec.convert(members, OriginView))
+        main, followers = standby_main(context, volume), standby_followers(context, volume)
+        view = msgspec.structs.replace(
+            view, follows=main.name if main else "", followers=tuple(v.name for v in followers)
+        )
     if not origin.backup if origin else volume.restoring:
         note = (origin.error if origin else "") or "it is being restored from a backup"
         message = "; ".join(filter(None, (view.message, note)))
@@ -131,7 +140,8 @@ def backup_statuses(context: PlanningContext, volume: Volume) -> tuple[BackupSta
 
 
 def _status(context: PlanningContext, volume: Volume, plan: BackupPlan) -> BackupStatus:
-    schedule = plan.schedule or _NO_SCHEDULE
+    scheduled = main_plan(context, volume, plan.target) or plan
+    schedule = scheduled.schedule or _NO_SCHEDULE
     task = backup_in_progress(context, volume.id, plan.target)
     return BackupStatus(
         target=plan.target,
@@ -140,8 +150,8 @@ def _status(context: PlanningContext, volume: Volume, plan: BackupPlan) -> Backu
         weekday=weekday_of(schedule),
         time_zone=schedule.time_zone,
         **{f"keep_{name}": n for name, n in msgspec.structs.asdict(schedule.keep).items()},
-        next_s=next_attempt_s(plan, context.wall_s),
-        late=is_late(plan, context.wall_s),
+        next_s=next_attempt_s(scheduled, context.wall_s),
+        late=is_late(scheduled, context.wall_s),
         job="" if task is None else task.id,
         last_backup=plan.last_backup,
         last_success_s=plan.last_success_s,
@@ -176,14 +186,15 @@ def backup_problems(context: PlanningContext) -> Iterator[Problem]:
 def _origin_problems(
     context: PlanningContext, volume: Volume, origin: Origin
 ) -> Iterator[_Finding]:
-    update = f"`vastskyctl backup update {volume.name}{'' if origin.every_s else ' --every 5m'}`"
+    main = standby_main(context, volume) or volume
+    update = f"`vastskyctl backup update {main.name}{'' if origin.every_s else ' --every 5m'}`"
     if origin.error and not origin.backup:
-        error = interrupted(volume)
+        error = interrupted(main)
         yield ProblemKind.RESTORE_INTERRUPTED, error.message, error.hint
     elif origin.error:
         message = f"standby volume {volume.name} was not updated: {origin.error}"
         yield ProblemKind.STANDBY_FAILED, message, f"to update it: {update}"
-    if is_outdated(origin, context.wall_s):
+    if is_outdated(origin, context.wall_s) and not standby_main(context, volume):
         hint = f"check that its original is still backed up to {origin.target}; then {update}"
         yield ProblemKind.STANDBY_LATE, _age(context, volume.name, origin.made_s), hint
 
@@ -210,6 +221,8 @@ def _damage(name: str, volume_id: VolumeId, plan: BackupPlan) -> Iterator[_Findi
 
 def _problems(context: PlanningContext, volume: Volume, plan: BackupPlan) -> Iterator[_Finding]:
     what = f"volume {volume.name} to {plan.target}"
+    if main_plan(context, volume, plan.target):
+        plan = msgspec.structs.replace(plan, schedule=None)
     if successor := unprotected_successor(context, volume, plan):
         message = (
             f"volume {successor.name} has no backup: the schedule for {plan.target} belongs to its"

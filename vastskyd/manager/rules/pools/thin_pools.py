@@ -7,7 +7,9 @@ may repeat a step, and another head continues where the last one stopped.
 import msgspec
 
 from vastskyd.manager.state.absences import absent_nodes, describe_absences
-from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.context import NotYetError, PlanningContext
+from vastskyd.manager.state.groups.instants import counterpart, of_instant, with_followers
+from vastskyd.manager.state.groups.members import members_of
 from vastskyd.manager.state.leg_status import volume_status
 from vastskyd.manager.state.pools import (
     empty_pool,
@@ -27,6 +29,8 @@ from vastskyd.manager.state.space.pool_growth import (
     restarting_hosts,
     snapshot_error,
 )
+from vastskyd.manager.state.volumes import WAIT_HINT
+from vastskyd.model.cluster.backups import BackupTask
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.pools import (
@@ -78,12 +82,29 @@ def without_device(pool: Pool, device: int) -> Pool:
     return with_step(_not_pending(pool, device), StepKind.DELETE, device)
 
 
-def without_oldest(pool: Pool, keep: int) -> Pool:
-    """Returns the pool with at most `keep` automatic snapshots, apart from attached ones."""
-    for snapshot in pool.automatic()[:-keep]:
-        if not snapshot.attached:
-            pool = without_device(pool, snapshot.device)
-    return pool
+def delete_snapshots(context: PlanningContext, doomed: list[tuple[Volume, Snapshot]]) -> None:
+    for each, snapshot in doomed:
+        volume = context.records.volumes[each.id]
+        assert volume.pool is not None  # noqa: S101 - it has the snapshot
+        context.records.update(volume, pool=without_device(volume.pool, snapshot.device))
+
+
+def delete_oldest(context: PlanningContext, volume_id: VolumeId, keep: int) -> None:
+    """Leaves the volume at most `keep` automatic snapshots, and its followers those of the same
+    instants. An instant stays while one of its snapshots is attached."""
+    main, *followers = members = with_followers(context.records, context.records.volumes[volume_id])
+    for snapshot in _oldest(main, keep):
+        instant = of_instant(members, snapshot)
+        if not any(each.attached for _, each in instant):
+            delete_snapshots(context, instant)
+    for follower in followers:  # from its own schedule, or left by a deletion with `alone`
+        older = _oldest(follower, follower.schedule.keep if follower.schedule else keep)
+        unmatched = (each for each in older if not (each.attached or counterpart(main, each)))
+        delete_snapshots(context, [(follower, each) for each in unmatched])
+
+
+def _oldest(volume: Volume, keep: int) -> list[Snapshot]:
+    return volume.pool.automatic()[:-keep] if volume.pool else []
 
 
 def _not_pending(pool: Pool, device: int) -> Pool:
@@ -209,6 +230,7 @@ def _follow_snapshot(
     is_fixed = volume.user_attachment() is None and has_metadata(volume)
     if is_fixed or (report is not None and report.step >= snapshot.device):
         _complete(context, volume, snapshot, made_s=_time_of(context, snapshot, report))
+        _apply_schedule(context, volume, snapshot)
     elif error := _space_error(context, volume, snapshot):
         _fail(context, volume, snapshot, error)
 
@@ -216,11 +238,14 @@ def _follow_snapshot(
 def _complete(context: PlanningContext, volume: Volume, snapshot: Snapshot, made_s: float) -> None:
     assert volume.pool is not None  # noqa: S101 - it has the snapshot
     pool, name = _not_pending(volume.pool, snapshot.device), f"{volume.name}@{snapshot.name}"
-    if snapshot.automatic and volume.schedule is not None:
-        pool = without_oldest(pool, volume.schedule.keep)
     created = msgspec.structs.replace(snapshot, made_s=made_s)
     context.records.put(with_changed_snapshot(volume, pool, created))
     context.event(Severity.INFO, "snapshot-created", volume.id, f"snapshot {name} is created")
+
+
+def _apply_schedule(context: PlanningContext, volume: Volume, created: Snapshot) -> None:
+    if created.automatic and volume.schedule is not None:
+        delete_oldest(context, volume.id, volume.schedule.keep)
 
 
 def _fail(context: PlanningContext, volume: Volume, snapshot: Snapshot, why: VastskyError) -> None:
@@ -256,14 +281,40 @@ def group_epoch(volume: Volume) -> int:
     return 0 if on is None else on.epoch if on.state is AttachmentState.ATTACHED else -1
 
 
+def is_in_transition(volume: Volume) -> bool:
+    """Returns whether the volume cannot join a snapshot group for the moment."""
+    return group_epoch(volume) < 0 or bool(volume.pool and volume.pool.group)
+
+
+def check_one_instant(context: PlanningContext, volumes: list[Volume]) -> None:
+    """Raises ConflictError unless the volumes can get their snapshots at one instant now."""
+    for volume in filter(is_in_transition, volumes):
+        if context.may_wait and members_of(context.records, volume)[1:]:
+            raise NotYetError  # a script may start at the same time as a schedule
+        message = f"volume {volume.name} is being attached or detached, or is in another group"
+        raise ConflictError(f"{message} of snapshots", hint=WAIT_HINT)
+    heads = {on.head: volume.name for volume in volumes if (on := volume.user_attachment())}
+    if len(heads) > 1:
+        where = ", ".join(f"{volume} is on {head}" for head, volume in heads.items())
+        hint = "attach them to one head, or stop their writers and create separate snapshots"
+        raise ConflictError(f"snapshots at one instant need one head, but {where}", hint=hint)
+
+
+def join_snapshots(context: PlanningContext, volumes: list[Volume]) -> None:
+    """Records the volumes, whose last steps become snapshots at one instant."""
+    pools = [(volume, volume.pool) for volume in volumes if volume.pool]
+    group = tuple(GroupMember(volume=v.id, device=p.last, epoch=group_epoch(v)) for v, p in pools)
+    for volume, pool in pools:
+        context.records.update(volume, pool=msgspec.structs.replace(pool, group=group))
+
+
 def _follow_group(context: PlanningContext, group: tuple[GroupMember, ...]) -> None:
     """Records all snapshots of the group, or deletes all. A head completes the step of one member
     only when all snapshots exist."""
     members, errors, times = [], list[VastskyError](), []
     for member in group:
         volume = context.records.volumes.get(member.volume)
-        snapshots = volume.pool.snapshots if volume and volume.pool else ()
-        snapshot = next((each for each in snapshots if each.device == member.device), None)
+        snapshot = _snapshot_of(context, volume, member.device) if volume else None
         if volume and volume.pool and volume.pool.group == group:
             members.append((volume, msgspec.structs.replace(volume.pool, group=()), snapshot))
         if volume is None or snapshot is None:
@@ -274,12 +325,62 @@ def _follow_group(context: PlanningContext, group: tuple[GroupMember, ...]) -> N
             times.append(_time_of(context, snapshot, r))
     is_taken = times or not any(member.epoch for member in group)
     if errors or (is_taken and all(has_metadata(volume) for volume, _, _ in members)):
-        for volume, pool, snapshot in members:
-            context.records.put(alone := msgspec.structs.replace(volume, pool=pool))
-            if snapshot and errors:
-                _fail(context, alone, snapshot, errors[0])
-            elif snapshot:
-                _complete(context, alone, snapshot, min(times, default=context.wall_s))
+        released = [(context.records.update(v, pool=pool), each) for v, pool, each in members]
+        snapshots = [(volume, each) for volume, each in released if each]
+        if tasks := [task for v, each in snapshots if (task := _task_of(context, v, each.device))]:
+            for task in tasks if errors else ():  # their failure deletes the devices
+                why = errors[0]
+                context.records.update(task, failure=(why.code, why.message, why.hint))
+        elif errors:
+            _fail_group(context, snapshots, errors[0])
+        else:
+            _complete_group(context, snapshots, min(times, default=context.wall_s))
+
+
+def _snapshot_of(context: PlanningContext, volume: Volume, device: int) -> Snapshot | None:
+    """Returns the member's pending snapshot. That of a backup has no name and no record."""
+    if task := _task_of(context, volume, device):
+        return Snapshot(device=device, name="", size_bytes=0, made_s=task.work.made_s)
+    snapshots = volume.pool.snapshots if volume.pool else ()
+    return next((each for each in snapshots if each.device == device), None)
+
+
+def _task_of(context: PlanningContext, volume: Volume, device: int) -> BackupTask | None:
+    if volume.pool is None or device not in volume.pool.backups:
+        return None
+    tasks = context.records.backup_tasks.values()
+    return next((t for t in tasks if (t.volume, t.work.device) == (volume.id, device)), None)
+
+
+def _complete_group(
+    context: PlanningContext, snapshots: list[tuple[Volume, Snapshot]], made_s: float
+) -> None:
+    for volume, snapshot in snapshots:
+        _complete(context, volume, snapshot, made_s)
+    for main, snapshot in snapshots[:1]:
+        _apply_schedule(context, main, snapshot)
+        if snapshot.automatic:
+            _change_schedule(context, main.id, failure="", failed_s=0.0)
+
+
+def _fail_group(
+    context: PlanningContext, snapshots: list[tuple[Volume, Snapshot]], why: VastskyError
+) -> None:
+    """Deletes the snapshots. A schedule reports only its main volume's, and pauses unless the
+    cause was a move, because each attempt may pause the writes."""
+    is_scheduled = any(each.automatic for _, each in snapshots)
+    for volume, snapshot in snapshots[:1] if is_scheduled else snapshots:
+        _fail(context, volume, snapshot, why)
+    if is_scheduled:
+        delete_snapshots(context, snapshots[1:])
+    if is_scheduled and not isinstance(why, ConflictError):
+        _change_schedule(context, snapshots[0][0].id, failure=why.message, failed_s=context.wall_s)
+
+
+def _change_schedule(context: PlanningContext, volume_id: VolumeId, **members: object) -> None:
+    volume = context.records.volumes[volume_id]
+    if volume.schedule is not None:
+        context.records.update(volume, schedule=msgspec.structs.replace(volume.schedule, **members))
 
 
 def _member_error(

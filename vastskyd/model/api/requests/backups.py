@@ -45,7 +45,7 @@ class ListBackupTargets(Paged):
 
 
 class CreateBackup(JobRequest):
-    """Backs up a volume, which may be in use or detached."""
+    """Backs up a volume, which may be in use or detached, and its followers at the same instant."""
 
     ADDED: ClassVar[Mapping[str, int]] = {"full": 3}
 
@@ -117,9 +117,14 @@ class VerifyBackups(JobRequest):
 
 
 class RestoreBackup(JobRequest):
-    """Restores a backup to a new volume, which cannot be used until the job has completed."""
+    """Restores a backup to a new volume, which cannot be used until the job has completed.
+    The followers in the backup become followers of the new volume."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"every_s": 3}
+    ADDED: ClassVar[Mapping[str, int]] = {
+        "every_s": 3,
+        **dict.fromkeys(("followers", "alone", "named_only"), 8),
+    }
+    ADVISORY: ClassVar[frozenset[str]] = frozenset({"alone", "named_only"})
 
     backup: str
     """The backup, as VOLUME@TIME; VOLUME alone or VOLUME@latest selects its latest backup."""
@@ -135,10 +140,19 @@ class RestoreBackup(JobRequest):
     every_s: Duration = 0.0
     """The interval between the updates of a standby volume, from 5 minutes to a year. API: In
     seconds; 0 restores an ordinary volume."""
+    followers: tuple[str, ...] = ()
+    """The name of a restored follower, as FOLLOWER=NAME. By default, it is the new volume's name, a
+    hyphen and the follower's; or only the follower's, if the new volume has its original's name."""
+    alone: bool = False
+    """Restore only this member of a group, although it may then not match the others."""
+    named_only: bool = False
+    """Fail if `followers` omits one of the backup's. It is always set for callers that polkit
+    checks."""
 
 
 class ReplaceVolume(ChangeRequest):
-    """Puts another volume, such as a restored backup, in a volume's place. Both are detached."""
+    """Puts another volume, such as a restored backup, in a volume's place. Both are detached.
+    If the replacement has followers, they replace those of the volume."""
 
     volume: str
     replacement: str
@@ -149,7 +163,7 @@ class ReplaceVolume(ChangeRequest):
 
 
 class UpdateStandby(JobRequest):
-    """Updates a standby volume to the latest backup that exists now."""
+    """Updates a standby volume and its followers to the latest backup that exists now."""
 
     volume: str
     every_s: Duration = 0.0
@@ -163,7 +177,8 @@ class PromoteVolume(JobRequest):
 
     volume: str
     force: bool = False
-    """Also accept a volume whose restore was interrupted by the loss of the manager's database."""
+    """Also accept a volume whose restore was interrupted by the loss of the manager's database,
+    and a group whose members equal backups of different times."""
     no_update: bool = False
     """Keep the backup that the volume has now, and discard a running update."""
 
@@ -171,7 +186,13 @@ class PromoteVolume(JobRequest):
 class DeleteBackup(JobRequest):
     """Deletes one backup from a target, and frees the space that no other backup shares."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"alone": 8}
+    ADVISORY: ClassVar[frozenset[str]] = frozenset({"alone"})
+
     backup: str
     """The backup, as VOLUME@TIME."""
     target: str = ""
     """The target's name. API: Empty for the cluster's only target."""
+    alone: bool = False
+    """Keep the backups of the volume's followers from the same instant. API: It is always set for
+    callers that polkit checks."""

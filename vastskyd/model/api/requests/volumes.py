@@ -144,20 +144,26 @@ class SetLayout(JobRequest):
 
 
 class CreateSnapshot(JobRequest):
-    """Creates a snapshot. A volume's first snapshot allocates space for later writes."""
+    """Creates a snapshot, also of the volume's followers at the same instant. A volume's first
+    snapshot allocates space for later writes."""
+
+    ADDED: ClassVar[Mapping[str, int]] = {"alone": 8}
+    ADVISORY: ClassVar[frozenset[str]] = frozenset({"alone"})
 
     volume: str
     name: str = ""
     """The snapshot's name; empty for the current UTC time, such as `20261224-183000`."""
     content: str = ""
-    """After an import: the `content` id of the exported snapshot."""
+    """After an import: the `content` id of the exported snapshot. It implies `alone`."""
+    alone: bool = False
+    """Leave out the volume's followers."""
 
 
 class CreateSnapshotGroup(JobRequest):
     """Creates snapshots of several volumes at one instant: either all of them, or none."""
 
     volumes: tuple[str, ...]
-    """Up to 32 volumes. The attached ones must have the same head."""
+    """Up to 32 volumes, including their followers. The attached ones must have the same head."""
     snapshot: str = ""
     """The name of each snapshot; empty for the current UTC time."""
 
@@ -166,19 +172,30 @@ class CreateSnapshotGroup(JobRequest):
 
 
 class DeleteSnapshot(ChangeRequest):
-    """Deletes a detached snapshot."""
+    """Deletes a detached snapshot, and those of the volume's followers from the same instant."""
+
+    ADDED: ClassVar[Mapping[str, int]] = {"alone": 8}
+    ADVISORY: ClassVar[frozenset[str]] = frozenset({"alone"})
 
     volume: str
     snapshot: str
     """The snapshot's name, without the volume name."""
+    alone: bool = False
+    """Keep the snapshots of the volume's followers."""
 
 
 class RollBackVolume(ChangeRequest):
-    """Rolls a detached volume back to a snapshot, saving its contents as a new snapshot."""
+    """Rolls a detached volume and its followers back to a snapshot, saving their contents as new
+    snapshots."""
+
+    ADDED: ClassVar[Mapping[str, int]] = {"alone": 8}
+    ADVISORY: ClassVar[frozenset[str]] = frozenset({"alone"})
 
     volume: str
     snapshot: str
     """The snapshot's name, without the volume name."""
+    alone: bool = False
+    """Roll back only this member of a group, although it may then not match the others."""
 
 
 class AttachSnapshot(JobRequest):

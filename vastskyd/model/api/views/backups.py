@@ -59,7 +59,7 @@ class BackupTargetList(Record):
 class VolumeBackup(Record):
     """A complete backup on a target."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"suspect": 4, "labels": 7}
+    ADDED: ClassVar[Mapping[str, int]] = {"suspect": 4, "labels": 7, "follows": 8, "followers": 8}
 
     name: str
     """The backup's name, VOLUME@TIME."""
@@ -85,6 +85,10 @@ class VolumeBackup(Record):
     """Whether it may have wrong data, because a scrub or comparison has found differences since."""
     labels: tuple[str, ...] = ()
     """The volume's labels at the time; empty if its head or manager was older than 0.9.0."""
+    follows: str = ""
+    """The identity of the main volume with which it was backed up; empty if there was none."""
+    followers: tuple[str, ...] = ()
+    """The identities of the followers that were backed up at the same instant."""
 
     @classmethod
     def of(cls, backup: Record, target: str, **more: Any) -> "VolumeBackup":

@@ -1,0 +1,88 @@
+"""The snapshots, backups and standby volumes of a group are of one instant."""
+
+from tools.mutants.mutant import mutant
+
+_SNAPSHOTS = "tests/sim/test_group_snapshots.py"
+_BACKUPS = "tests/sim/test_group_backups.py"
+_STANDBYS = "tests/sim/test_group_standbys.py"
+_FEATURE = "vastskyd/manager/features/backups"
+
+MUTANTS = (
+    mutant(
+        "instant-matched-by-name",
+        "a rollback combines snapshots that only have the same name",
+        "vastskyd/manager/state/groups/instants.py",
+        (" and found.made_s == snapshot.made_s", ""),
+        f"{_SNAPSHOTS}::test_rollback_changes_all_members_or_none",
+    ),
+    mutant(
+        "instant-ignores-protection",
+        "a rollback overwrites a protected follower",
+        "vastskyd/manager/features/restrictions.py",
+        ("if covers_followers(request) or ", "if "),
+        f"{_SNAPSHOTS}::test_rollback_changes_all_members_or_none",
+    ),
+    mutant(
+        "instant-expires-in-part",
+        "a schedule deletes a snapshot whose instant is in use",
+        "vastskyd/manager/rules/pools/thin_pools.py",
+        ("if not any(each.attached for _, each in instant):", "if not snapshot.attached:"),
+        f"{_SNAPSHOTS}::test_schedule_keeps_the_same_instants",
+    ),
+    mutant(
+        "instant-ignores-failed-snapshot",
+        "a group is backed up from snapshots that were created separately",
+        f"{_FEATURE}/tasks.py",
+        ("if task.failure:", "if False:"),
+        f"{_BACKUPS}::test_no_member_is_backed_up_if_one_snapshot_fails[fail-take_step.copy]",
+    ),
+    mutant(
+        "instant-main-stored-first",
+        "a main volume has a backup although its follower's has failed",
+        f"{_FEATURE}/tasks.py",
+        ("if task.work.followers and (", "if False and ("),
+        f"{_BACKUPS}::test_failed_backup_is_not_paired_with_another_instant[wal]",
+    ),
+    mutant(
+        "instant-restored-incomplete",
+        "a restore omits a follower whose backup is missing",
+        "vastskyd/backups/groups.py",
+        (" and len(followers_of(main, backups_of)) == len(main.followers)", ""),
+        f"{_BACKUPS}::test_restore_takes_the_latest_time_that_all_members_have",
+    ),
+    mutant(
+        "instant-expired-by-follower",
+        "a follower's own retention removes a backup that its group needs",
+        "vastskyd/backups/retention.py",
+        (" and not each.follows", ""),
+        "tests/backups/test_groups.py::test_instants_are_found_expired_and_deleted_together",
+    ),
+    mutant(
+        "instant-expired-while-unreadable",
+        "followers lose the backups of an instant that is only unreadable",
+        "vastskyd/backups/target.py",
+        ("if listing.unreadable or keep ==", "if keep =="),
+        "tests/backups/test_groups.py::test_unreadable_backup_is_not_taken_for_a_missing_one",
+    ),
+    mutant(
+        "instant-released-singly",
+        "a standby volume is updated although the update of its follower fails",
+        f"{_FEATURE}/restores.py",
+        ("_release_group(context, group_tasks(context, task))", "_release(context, task)"),
+        f"{_STANDBYS}::test_failed_update_of_one_member_changes_none[wal]",
+    ),
+    mutant(
+        "instant-promoted-unaligned",
+        "standby volumes of different times are promoted as a group",
+        f"{_FEATURE}/standbys.py",
+        ("if differences and not origin.forced:", "if False:"),
+        f"{_STANDBYS}::test_members_of_different_times_need_force",
+    ),
+    mutant(
+        "instant-skips-polkit",
+        "the permission for a main volume rolls back its followers",
+        "vastskyd/dbus/subjects.py",
+        ("found + await _followers(cluster, request)", "found"),
+        "tests/dbus/test_polkit.py::test_each_member_of_a_group_needs_the_permission",
+    ),
+)

@@ -1,0 +1,75 @@
+"""Matches the backups that the members of a group have got at one instant.
+
+They have the same `made_s`. The main volume's backup is stored last and removed first, so a
+follower's backup without it belongs to no complete instant.
+"""
+
+from collections.abc import Callable, Sequence
+
+from vastskyd.backups.selection import B
+from vastskyd.model.errors import NotFoundError
+
+BackupsOf = Callable[[str], Sequence[B]]
+"""Returns the complete backups of a volume id, oldest first."""
+
+
+def followers_of(backup: B, backups_of: BackupsOf[B]) -> list[B]:
+    """Returns those backups of the followers that still exist."""
+    instant = (backup.volume_id, backup.made_s)
+    found = (
+        next((b for b in backups_of(each) if (b.follows, b.made_s) == instant), None)
+        for each in backup.followers
+    )
+    return [each for each in found if each is not None]
+
+
+def select_instant(name: str, found: B, backups_of: BackupsOf[B]) -> list[B]:
+    """Returns the backup to restore for VOLUME[@LABEL], and then those of its followers; nothing if
+    one is missing. Without a label, it goes back from `found` to a time that all members have."""
+    has_label = "@" in name.removesuffix("@latest")
+    chosen: B | None = found
+    if not ((has_label and found.follows) or _is_complete(found, backups_of)):
+        chosen = None if has_label else _latest_complete(found.volume_id, backups_of)
+    if chosen is None:
+        return []
+    members = followers_of(chosen, backups_of)
+    members.insert(0, chosen)
+    return members
+
+
+def _latest_complete(volume_id: str, backups_of: BackupsOf[B]) -> B | None:
+    newest_first = reversed(backups_of(volume_id))
+    return next((each for each in newest_first if _is_complete(each, backups_of)), None)
+
+
+def _is_complete(backup: B, backups_of: BackupsOf[B]) -> bool:
+    mains = backups_of(backup.follows) if backup.follows else [backup]
+    return any(
+        main.made_s == backup.made_s and len(followers_of(main, backups_of)) == len(main.followers)
+        for main in mains
+    )
+
+
+def incomplete(backup: B) -> NotFoundError:
+    return NotFoundError(
+        f"backup {backup.name} is of a group, and another member has no backup of that time",
+        hint="`vastskyctl backup list` shows the other times; or restore it with --alone",
+    )
+
+
+def skipped_note(latest: B, chosen: B) -> str:
+    """Returns a remark for the result of a restore that has not taken the latest backup."""
+    return "" if latest == chosen else f"not all members of the group have the later {latest.label}"
+
+
+def orphans(kept: Sequence[B], removed: Sequence[B], backups_of: BackupsOf[B]) -> list[B]:
+    """Returns the scheduled backups of a volume's present and former followers whose instants it
+    does not have, because they have expired or failed. The arguments are all of its backups."""
+    times = {each.made_s for each in kept}
+    pairs = {(main.volume_id, each) for main in (*kept, *removed) for each in main.followers}
+    return [
+        each
+        for main, follower in sorted(pairs)
+        for each in backups_of(follower)
+        if each.scheduled and each.follows == main and each.made_s not in times
+    ]

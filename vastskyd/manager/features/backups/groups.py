@@ -1,0 +1,49 @@
+"""Looks up how the tasks, schedules and standby volumes of a group's members belong together.
+
+Each member has its own task. That of the main volume is the `leader` of the others: it ends last,
+and all fail together.
+"""
+
+from collections.abc import Sequence
+
+from vastskyd.manager.features.backups.state import origins, plan_of
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.groups.members import main_of
+from vastskyd.manager.state.space.shortage import join_names
+from vastskyd.model.cluster.backups import BackupPlan, BackupTask
+from vastskyd.model.cluster.records import Volume
+
+
+def led_tasks(context: PlanningContext, task: BackupTask) -> list[BackupTask]:
+    return [each for each in context.records.backup_tasks.values() if each.leader == task.id]
+
+
+def group_tasks(context: PlanningContext, task: BackupTask) -> list[BackupTask]:
+    """Returns the task of the main volume, and then those of its followers that have not ended."""
+    leader = context.records.backup_tasks[task.leader] if task.leader else task
+    return [leader, *led_tasks(context, leader)]
+
+
+def main_plan(context: PlanningContext, volume: Volume, target: str) -> BackupPlan | None:
+    """Returns the main volume's plan if its schedule takes the place of this follower's."""
+    main = main_of(context.records, volume)
+    plan = plan_of(main, target) if main else None
+    return plan if plan is not None and plan.schedule is not None else None
+
+
+def standby_main(context: PlanningContext, volume: Volume) -> Volume | None:
+    """Returns the volume with which this one is restored, updated and promoted."""
+    main = context.records.volumes.get(volume.origin.follows) if volume.origin else None
+    return main if main is not None and main.origin is not None else None
+
+
+def standby_followers(context: PlanningContext, volume: Volume) -> list[Volume]:
+    if volume.origin is None:
+        return []
+    found = (each for each, origin in origins(context) if origin.follows == volume.id)
+    return sorted(found, key=lambda each: each.name)
+
+
+def followers_note(names: Sequence[str]) -> str:
+    """Returns the clause that names the followers in the result of their main volume's job."""
+    return f", with its follower{'s' * (len(names) > 1)} {join_names(names)}" if names else ""

@@ -1,0 +1,83 @@
+"""Keeps the followers of a standby volume the same as those in the backups of its original."""
+
+from vastskyd.manager.features.backups.groups import standby_followers, standby_main
+from vastskyd.manager.features.backups.standbys import queue_update, with_origin
+from vastskyd.manager.features.backups.state import origins, start_task
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.support import all_managers, check_cluster
+from vastskyd.model.cluster.backups import BackupTask, Operation, Work
+from vastskyd.model.cluster.jobs import JobKind
+from vastskyd.model.cluster.records import Volume
+from vastskyd.model.errors import ConflictError
+from vastskyd.model.ids import VolumeId
+from vastskyd.model.state.backup_state import FoundBackup
+from vastskyd.model.state.capabilities import Capability
+
+Matches = list[tuple[Volume, FoundBackup]]
+
+
+def match_followers(context: PlanningContext, main: Volume, backups: list[FoundBackup]) -> Matches:
+    """Returns the standby volume for each follower's backup. Raises ConflictError if one has none,
+    because the others alone would be of no use."""
+    own = {v.origin.volume_id: v for v in standby_followers(context, main) if v.origin}
+    return [(own.get(b.volume_id) or _independent(context, main, b), b) for b in backups]
+
+
+def _independent(context: PlanningContext, main: Volume, backup: FoundBackup) -> Volume:
+    """Returns a standby volume of the new follower that belongs to no group yet."""
+    assert main.origin is not None  # noqa: S101 - it is being updated
+    for volume, origin in origins(context):
+        if (
+            (origin.target, origin.volume_id) == (main.origin.target, backup.volume_id)
+            and origin.backup
+            and origin.every_s  # a paused one may have been promoted and written
+            and not (origin.alone or standby_main(context, volume))
+            and not standby_followers(context, volume)
+            and not context.running_jobs(JobKind.PROMOTE, subject=volume.id)
+        ):
+            what = "a group of standby volumes"
+            check_cluster(context, Capability.FOLLOWERS, what, all_managers(context))
+            return volume
+    command = f"backup restore {backup.volume_id} {backup.volume} --from {main.origin.target}"
+    raise ConflictError(
+        f"its original has the follower {backup.volume}, which has no standby volume; create one"
+        f" with `vastskyctl {command} --standby`"
+    )
+
+
+def is_up_to_date(context: PlanningContext, main: Volume, matches: Matches) -> bool:
+    applied = {v.id: v.origin.backup_id for v in standby_followers(context, main) if v.origin}
+    return applied == {volume.id: backup.id for volume, backup in matches}
+
+
+def join_update(
+    context: PlanningContext, leader: BackupTask, volume_id: VolumeId, backup: FoundBackup
+) -> None:
+    """Queues the update of a follower as a part of its main volume's. Raises a VastskyError."""
+    volume = with_origin(context.records.volumes[volume_id], follows=leader.volume)
+    assert volume.origin is not None  # noqa: S101 - it is a standby
+    context.records.put(volume)
+    work = Work(
+        operation=Operation.FIND,
+        target=leader.work.target,
+        access=leader.work.access,
+        update=True,
+        applied=volume.origin.backup_id,
+    )
+    job = start_task(context, work, volume.name, volume.id, leader=leader.id)
+    queue_update(context, context.records.backup_tasks[job.id], backup)
+
+
+def settle_followers(
+    context: PlanningContext, leader: BackupTask, followers: list[BackupTask]
+) -> None:
+    """Ends an update: the followers get the main volume's interval, and those that its backup no
+    longer has become independent."""
+    main, updated = context.records.volumes[leader.volume], {each.volume for each in followers}
+    if main.origin is None or not leader.work.update:
+        return
+    for each in standby_followers(context, main):
+        if each.id in updated:
+            context.records.put(with_origin(each, every_s=main.origin.every_s))
+        else:
+            context.records.put(with_origin(each, follows=""))

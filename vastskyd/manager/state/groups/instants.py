@@ -1,0 +1,32 @@
+"""Finds the snapshots that the members of a group have got at one instant.
+
+They have the same name and the same time, because one commit records both for all members.
+"""
+
+from vastskyd.manager.state.cluster_state import ClusterState
+from vastskyd.manager.state.groups.members import followers_of, main_of
+from vastskyd.manager.state.pools import find_snapshot
+from vastskyd.model.cluster.pools import Snapshot
+from vastskyd.model.cluster.records import Volume
+
+
+def with_followers(records: ClusterState, volume: Volume, *, alone: bool = False) -> list[Volume]:
+    """Returns the volumes that a snapshot, a backup or a rollback of this one covers."""
+    return [volume] if alone else [volume, *followers_of(records, volume)]
+
+
+def counterpart(volume: Volume, snapshot: Snapshot) -> Snapshot | None:
+    """Returns the volume's snapshot of the same instant as another member's."""
+    found = find_snapshot(volume, snapshot.name)
+    return found if found is not None and found.made_s == snapshot.made_s else None
+
+
+def of_instant(members: list[Volume], snapshot: Snapshot) -> list[tuple[Volume, Snapshot]]:
+    """Returns the members that have a snapshot of this instant, each with its own."""
+    return [(each, found) for each in members if (found := counterpart(each, snapshot))]
+
+
+def scheduling_main(records: ClusterState, volume: Volume) -> Volume | None:
+    """Returns the main volume whose snapshot schedule takes the place of this follower's."""
+    main = main_of(records, volume)
+    return main if main is not None and main.schedule is not None else None
