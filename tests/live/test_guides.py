@@ -42,10 +42,11 @@ CLAIM = (
     "volume create pvc-0f3c2a9e 1G --label claim=data --label csi=ext4"
     " --label csi-request=5d41402abc4b --label namespace=shop"
 )
+GROUP = "volume create db 1G; volume create wal 1G --follow db"
 DROP = "volume detach data; volume delete data --yes"
 # What a page assumes, by the start of the first command that needs it.
 ASSUMED = {
-    "backups": {"": DATA, "backup restore data data": DROP},
+    "backups": {"": DATA, "backup restore data data": DROP, "backup create db": GROUP},
     "damaged-data": {"": DATA},
     "domain-shares": {"share adopt": "volume clone docs docs-monday"},
     "iscsi": {"": DATA},
@@ -60,7 +61,8 @@ ASSUMED = {
     "shares": {"share user remove": "share user add docs bob",
                "volume set": "snapshot create docs@monday"},
     "snapshots": {"": f"{DATA}; volume create golden 1G",
-                  "snapshot create --atomic": "volume create db 1G; volume create log 1G",
+                  "snapshot create --atomic": "volume create mail 1G; volume create spool 1G",
+                  "snapshot create db": GROUP,
                   "volume attach": "snapshot create data@monday"},
     "thin-provisioning": {"volume detach": "volume attach data"},
     "virtual-machines": {"volume set vm1-data": "volume create vm1-data 1G --for-guest --shared"},
