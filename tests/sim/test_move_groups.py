@@ -254,3 +254,16 @@ async def test_shared_disks_fail_over_together(cluster: SimCluster, cause: str) 
     assert cluster.owner("v") == FIRST
     assert await cluster.checker.write(SECOND, "data", 1)
     assert "volume-unavailable" not in await problem_kinds(cluster)
+
+
+@pytest.mark.long
+@simulated(three_hosts)
+async def test_status_advises_to_fail_over_the_main_volume(cluster: SimCluster) -> None:
+    await start_group(cluster, "")
+    cluster.world.power_cut(SOURCE)
+    await asyncio.sleep(30)
+    problems = (await cluster.status()).worst_problems
+    hints = [each.hint for each in problems if each.kind == "volume-unknown"]
+    assert ["volume failover v HEAD" in each for each in hints] == [True] * len(MEMBERS)
+    await must(cluster, f"volume failover v {FIRST}")
+    await assert_settled(cluster, FIRST)

@@ -19,6 +19,7 @@ from vastskyd.manager.state.absences import (
 )
 from vastskyd.manager.state.clones import has_clones, is_pending, lost_snapshot_advice, source_of
 from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
+from vastskyd.manager.state.groups.heads import name_to_move
 from vastskyd.manager.state.kept_legs import (
     discard_command,
     has_kept_legs,
@@ -199,7 +200,8 @@ def _own_disk_health(context: PlanningContext, volume: Volume) -> tuple[Health, 
     for disk in blocking_legs(context, volume).values() if volume.user_attachment() else ():
         why = f"I/O waits for {disk_name(disk)}, which hangs"
         if can_leave_head(context, volume):
-            why += f"; unplug it, or run `vastskyctl volume failover {volume.name} HEAD`"
+            name = name_to_move(context.records, volume)
+            why += f"; unplug it, or run `vastskyctl volume failover {name} HEAD`"
         return Health.STALLED, why
     return Health.REDUNDANT, ""
 

@@ -55,6 +55,7 @@ from vastskyd.manager.state.context import (
 )
 from vastskyd.manager.state.encryption import locked_volumes
 from vastskyd.manager.state.former_managers import exposure_warnings, old_manager_caution
+from vastskyd.manager.state.groups.heads import name_to_move
 from vastskyd.manager.state.kept_legs import (
     discard_command,
     has_kept_legs,
@@ -526,7 +527,8 @@ def volume_problems(
         is_down = is_unknown and on and not context.node_status[on.head].online
         if is_down:
             start = f"start its head{old_manager_caution(context.records)}"
-            hint = f"{start}, or run `vastskyctl volume failover {volume.name} HEAD`"
+            name = name_to_move(context.records, volume)
+            hint = f"{start}, or run `vastskyctl volume failover {name} HEAD`"
         else:
             hint = failure_hint(context, volume) if health is Health.UNAVAILABLE else ""
         yield problem(_HEALTH_KINDS[health], "the state of " * is_unknown + message, hint)

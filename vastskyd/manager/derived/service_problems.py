@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.groups.heads import name_to_move
 from vastskyd.manager.state.services import restart_log, service_report
 from vastskyd.model.api.problems import ProblemKind
 from vastskyd.model.api.views import Problem, SubjectType
@@ -32,7 +33,7 @@ def service_problems(context: PlanningContext, volume: Volume) -> Iterator[Probl
             message=f"the floating address of volume {volume.name} needs attention on {head}:"
             f" {report.address_warning}",
             hint=f"if `ip address` on {head} lacks the host's own address, restore it; otherwise"
-            f" run `vastskyctl volume move {volume.name} HEAD`",
+            f" run `vastskyctl volume move {name_to_move(context.records, volume)} HEAD`",
         ).concerning(*about)
     if report.slow_start and report.pending_stop:
         yield Problem.of(

@@ -27,6 +27,11 @@ def leader_of(records: ClusterState, volume: Volume) -> Volume | None:
     return main if main and main.user_attachment() else None
 
 
+def name_to_move(records: ClusterState, volume: Volume) -> str:
+    """Returns the name that `volume move` and `volume failover` accept for the volume."""
+    return (leader_of(records, volume) or volume).name
+
+
 def with_main_volumes(records: ClusterState, volumes: Iterable[Volume]) -> Iterator[Volume]:
     """Yields each volume once, as it is by then, and also the main volumes of the followers."""
     ids = {each.id: None for v in volumes for each in (main_of(records, v), v) if each}
