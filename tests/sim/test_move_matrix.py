@@ -226,6 +226,12 @@ async def keep_member_crashing(cluster: SimCluster, member: str) -> None:
         steps_on(cluster, FIRST, member).running = False
 
 
+async def avoid_legs_on_first(cluster: SimCluster, fault: str) -> None:
+    """With a leg of its own, a head needs no export port to assemble a volume."""
+    if fault == "port":
+        await cluster.do(maintain(FIRST))
+
+
 async def begin_with_fault(cluster: SimCluster, cause: str, member: str, fault: str) -> Job | None:
     match fault:
         case "array" | "all-heads":
@@ -242,6 +248,9 @@ async def begin_with_fault(cluster: SimCluster, cause: str, member: str, fault: 
         case "file-system":
             for head in HEADS:
                 kernel_of(cluster, head).needs_fsck.add(cluster.state_of(member).id)
+        case "port":
+            await cluster.ask(requests.ResumeNode(node=FIRST))
+            inject(cluster, fault)
         case _:
             inject(cluster, fault)
     await asyncio.sleep(10 if fault == "carrier" else 0)
@@ -263,6 +272,7 @@ async def begin_with_fault(cluster: SimCluster, cause: str, member: str, fault: 
 async def test_group_moves_like_one_volume(
     cluster: SimCluster, cause: str, member: str, fault: str
 ) -> None:
+    await avoid_legs_on_first(cluster, fault)
     await start_group(cluster)
     before = epochs(cluster)
     job = await begin_with_fault(cluster, cause, member, fault)
@@ -306,6 +316,7 @@ async def test_service_ends_beside_the_database_that_it_needs(
     cluster: SimCluster, cause: str, member: str, fault: str
 ) -> None:
     """The commands name the database. It does not leave a head because `web` fails there."""
+    await avoid_legs_on_first(cluster, fault)
     await WebSite(cluster, RECOVERY_S).start()
     await begin_with_fault(cluster, cause, member, fault)
     is_harmless = fault in FALSE_ALARMS or member == "web"
