@@ -101,4 +101,4 @@ def serving_head(cluster: Cluster, volume: str, besides: str = "") -> Guest:
         is_served = view.service is not None and view.service.state == "serving"
         return view.head if is_served and view.head != besides else ""
 
-    return cluster[eventually(f"{volume} is served", head, 90)]
+    return cluster[eventually(f"{volume} is served", head, LIMIT_S / 2)]

@@ -88,13 +88,15 @@ def test_a_reboot(cluster: Cluster) -> None:
     """Without standby heads, only systemd orders the stop, and only the head the start."""
     head = group_head(cluster)
     cluster.ctl("volume set db --no-standby", LIMIT_S)
-    with pgbench(cluster, "reboot"):
-        cluster.reboot(head.name)
-        eventually("PostgreSQL answers", lambda: sql(cluster, "SELECT 1"), LIMIT_S / 2)
-        assert group_head(cluster) is head
+    try:
+        with pgbench(cluster, "reboot"):
+            cluster.reboot(head.name)
+            eventually("PostgreSQL answers", lambda: sql(cluster, "SELECT 1"), LIMIT_S / 2)
+            assert group_head(cluster) is head
+    finally:
+        cluster.ctl(f"volume set db --standby {FIRST} --standby {SECOND}", LIMIT_S)
     assert "was shut down at" in head.run(LAST_START).stdout
     assert "Failed with result" not in head.run(f"journalctl --boot --unit {UNIT}").stdout
-    cluster.ctl(f"volume set db --standby {FIRST} --standby {SECOND}", LIMIT_S)
 
 
 def test_a_scheduled_backup_restores(cluster: Cluster) -> None:
