@@ -59,15 +59,15 @@ def test_instants_are_found_expired_and_deleted_together(group: Volume) -> None:
     assert names(run(group, Operation.LIST, limit=9)) == []
 
 
-def test_unreadable_backup_is_not_taken_for_a_missing_one(group: Volume) -> None:
+@pytest.mark.parametrize("name", ["wal", "db"])
+def test_unreadable_backup_is_not_taken_for_a_missing_one(group: Volume, name: str) -> None:
     for number in (1, 2):
-        newest = {name: back_up(group, name, number).backups[0] for name in ("wal", "db")}
-    for name in ("wal", "db"):
-        path = group.folder / newest[name].volume_id / "snapshots" / newest[name].id
-        path.chmod(0o600)
-        path.write_bytes(b"damaged")
-        assert run(group, Operation.FIND, selector="db").error_code == "Damaged"
+        newest = {each: back_up(group, each, number).backups[0] for each in ("wal", "db")}
+    path = group.folder / newest[name].volume_id / "snapshots" / newest[name].id
+    path.chmod(0o600)
+    path.write_bytes(b"damaged")
+    assert run(group, Operation.FIND, selector="db").error_code == "Damaged"
     assert names(run(group, Operation.FIND, selector="db@t1")) == ["db@t1", "wal@t1"]
     back_up(group, "wal", 3)
     back_up(group, "db", 3, Keep(last=9))
-    assert [each.label for each in group.target.backups(WAL)] == ["t1", "t3"]
+    assert (group.folder / WAL / "snapshots" / newest["wal"].id).exists()

@@ -71,11 +71,13 @@ def names(cluster: SimCluster) -> list[str]:
 
 @simulated()
 async def test_one_command_restores_the_group_at_one_instant(cluster: SimCluster) -> None:
-    (await add_target(cluster)).grain_s = 2.0
+    target = await add_target(cluster)
+    target.grain_s = 2.0
     await create_group(cluster)
     writer = cluster.spawn(keep_committing(cluster))
     output = await must(cluster, "backup create db")
     writer.cancel()
+    assert [each.found.volume for each in target.backups] == ["wal", "db"]
     assert "on nas, with its follower wal; " in output
     assert "volume wal now has a thin pool" in output
     db, wal = await listed(cluster)

@@ -41,7 +41,7 @@ MUTANTS = (
         "a main volume has a backup although its follower's has failed",
         f"{_FEATURE}/tasks.py",
         ("if task.work.followers and (", "if False and ("),
-        f"{_BACKUPS}::test_failed_backup_is_not_paired_with_another_instant[wal]",
+        f"{_BACKUPS}::test_one_command_restores_the_group_at_one_instant",
     ),
     mutant(
         "instant-restored-incomplete",
@@ -62,7 +62,7 @@ MUTANTS = (
         "followers lose the backups of an instant that is only unreadable",
         "vastskyd/backups/target.py",
         ("if listing.unreadable or keep ==", "if keep =="),
-        "tests/backups/test_groups.py::test_unreadable_backup_is_not_taken_for_a_missing_one",
+        "tests/backups/test_groups.py::test_unreadable_backup_is_not_taken_for_a_missing_one[db]",
     ),
     mutant(
         "instant-released-singly",
