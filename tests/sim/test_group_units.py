@@ -68,10 +68,10 @@ async def group(cluster: SimCluster) -> None:
 def known_only_to_the_head() -> Iterator[None]:
     """Lets a test detach and fence followers, which the manager does only with their group."""
 
-    def followers_of(records, volume):
-        return [each for each in records.volumes.values() if each.name in FOLLOWERS]
+    def with_followers(records, volume):
+        return [volume, *(each for each in records.volumes.values() if each.name in FOLLOWERS)]
 
-    with patch.object(desired_state, "followers_of", followers_of):
+    with patch.object(desired_state, "with_followers", with_followers):
         yield
 
 

@@ -14,7 +14,7 @@ from vastskyd.manager.state.caches import is_cached, is_looped_back, is_write_ba
 from vastskyd.manager.state.clones import has_readers
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.encryption import crypt_spec
-from vastskyd.manager.state.groups.members import followers_of
+from vastskyd.manager.state.groups.heads import with_followers
 from vastskyd.manager.state.leg_status import (
     fork_revision,
     has_rebooted,
@@ -290,10 +290,11 @@ def volume_spec(
 
 
 def _followers_for_units(context: PlanningContext, volume: Volume) -> tuple[VolumeId, ...]:
-    """The order is that of the ids, so that a rename changes nothing."""
+    """The order is that of the ids, so that a rename changes nothing. A follower that is still
+    being created has no data that the units could need."""
     if volume.serving is None or not volume.serving.units:
         return ()
-    return tuple(sorted(each.id for each in followers_of(context.records, volume)))
+    return tuple(sorted(each.id for each in with_followers(context.records, volume)[1:]))
 
 
 def _snapshot_spec(snapshot: Snapshot) -> SnapshotSpec:
