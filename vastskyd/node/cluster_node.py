@@ -20,7 +20,7 @@ from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.cluster.keys import id_of_key
 from vastskyd.model.cluster.maintenance import is_departing
 from vastskyd.model.cluster.object_services import GatewayReport
-from vastskyd.model.cluster.records import Node, Role, with_manager_role
+from vastskyd.model.cluster.records import Node, Role
 from vastskyd.model.errors import (
     ConflictError,
     DeniedError,
@@ -29,6 +29,7 @@ from vastskyd.model.errors import (
     VastskyError,
 )
 from vastskyd.model.ids import NodeId, VolumeId
+from vastskyd.model.manager_role import with_manager_role
 from vastskyd.model.protocol import peer_requests
 from vastskyd.model.protocol.host_inventory import HostInventory
 from vastskyd.model.record import Record

@@ -6,10 +6,11 @@ from dataclasses import dataclass
 import msgspec
 
 from vastskyd.model.cluster.identity import Identity, ManagerHost
-from vastskyd.model.cluster.records import Node, Role, with_manager_role
+from vastskyd.model.cluster.records import Node, Role
 from vastskyd.model.disk_selection import FROM_DISKS
 from vastskyd.model.errors import ConflictError, UnreachableError
 from vastskyd.model.ids import ClusterId, NodeId
+from vastskyd.model.manager_role import with_manager_role
 from vastskyd.model.revisions import generation_of
 from vastskyd.model.state.route_faults import Symptom
 from vastskyd.ports.host import Clock, GenerationMemory

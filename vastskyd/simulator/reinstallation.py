@@ -13,8 +13,9 @@ from vastskyd.manager.founding import begin_founding
 from vastskyd.model.api.requests import InitCluster
 from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.cluster.network import free_export_port
-from vastskyd.model.cluster.records import Node, with_manager_role
+from vastskyd.model.cluster.records import Node
 from vastskyd.model.errors import ConflictError, UnreachableError
+from vastskyd.model.manager_role import with_manager_role
 from vastskyd.model.protocol.peer_requests import Join, Joined
 from vastskyd.node import bootstrap
 from vastskyd.node.joining import from_disks

@@ -16,7 +16,7 @@ from vastskyd.manager.state.former_managers import note_departure
 from vastskyd.model.api.requests import CreateToken, Token
 from vastskyd.model.cluster.manager_records import STORAGE_ONLY, JoinSecret
 from vastskyd.model.cluster.network import ADDRESSES_MAX, free_export_port
-from vastskyd.model.cluster.records import JOINING_ROLES, Node, Role, Severity, with_manager_role
+from vastskyd.model.cluster.records import JOINING_ROLES, Node, Role, Severity
 from vastskyd.model.errors import (
     ConflictError,
     DeniedError,
@@ -26,6 +26,7 @@ from vastskyd.model.errors import (
 )
 from vastskyd.model.host_names import whole_node_name
 from vastskyd.model.ids import ClusterId, NodeId, node_id
+from vastskyd.model.manager_role import with_manager_role
 from vastskyd.model.protocol import peer_requests
 from vastskyd.model.protocol.certificates import BACKDATED_S, ChangeAddresses, IssueCertificate
 from vastskyd.model.protocol.peer_requests import Join, Joined

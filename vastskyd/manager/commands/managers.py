@@ -19,9 +19,10 @@ from vastskyd.manager.state.support import check_new_managers
 from vastskyd.model.api.requests import SetManagers
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.manager_records import KeptCa
-from vastskyd.model.cluster.records import Cluster, Severity, with_manager_role
+from vastskyd.model.cluster.records import Cluster, Severity
 from vastskyd.model.errors import TEXT_LENGTH_MAX, CancelledError, ConflictError, InvalidError
 from vastskyd.model.ids import NodeId
+from vastskyd.model.manager_role import with_manager_role
 from vastskyd.model.protocol.manager_requests import (
     KeepCa,
     NoteManagers,

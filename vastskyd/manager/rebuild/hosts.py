@@ -20,9 +20,9 @@ from vastskyd.model.cluster.records import (
     FailureDomain,
     Node,
     Role,
-    with_manager_role,
 )
 from vastskyd.model.ids import ClusterId, DiskId, NodeId, VolumeId
+from vastskyd.model.manager_role import with_manager_role
 from vastskyd.model.protocol.host_inventory import InventoriedHost
 from vastskyd.model.revisions import first_revision, generation_after_rebuild
 from vastskyd.model.state.desired_state import LegLocation

@@ -40,10 +40,6 @@ JOINING_ROLES = (Role.STORAGE, Role.HEAD)
 """The roles with which a host can join. Managers are chosen among hosts that have joined."""
 
 
-def with_manager_role(roles: tuple[Role, ...], is_manager: bool) -> tuple[Role, ...]:
-    return tuple(role for role in Role if (is_manager if role is Role.MANAGER else role in roles))
-
-
 class Layout(StrEnum):
     """How the legs of a segment are combined."""
 

@@ -11,7 +11,7 @@ from vastskyd.manager.state.cluster_state import NO_CLUSTER
 from vastskyd.model.api.requests import InitCluster, ShowRecovery, ShowStatus
 from vastskyd.model.api.views import RecoveryView
 from vastskyd.model.cluster.identity import Identity, leave_command
-from vastskyd.model.cluster.records import Role, with_manager_role
+from vastskyd.model.cluster.records import Role
 from vastskyd.model.disk_selection import FROM_DISKS
 from vastskyd.model.errors import (
     ConflictError,
@@ -21,6 +21,7 @@ from vastskyd.model.errors import (
     VastskyError,
 )
 from vastskyd.model.ids import SHORT_ID_DIGITS, ClusterId, NodeId
+from vastskyd.model.manager_role import with_manager_role
 from vastskyd.model.ondisk.disk_metadata import DiskDescription
 from vastskyd.model.ondisk.disk_metadata_slots import Current, Damaged, NeedsUpgrade, choose
 from vastskyd.node.cluster_node import ClusterNode

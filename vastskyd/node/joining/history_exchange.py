@@ -14,9 +14,10 @@ import msgspec
 
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.model.cluster.identity import Identity
-from vastskyd.model.cluster.records import Node, Role, with_manager_role
+from vastskyd.model.cluster.records import Node, Role
 from vastskyd.model.errors import SupersededError, VastskyError
 from vastskyd.model.ids import NodeId
+from vastskyd.model.manager_role import with_manager_role
 from vastskyd.model.protocol.peer_requests import CompareHistory
 from vastskyd.model.record import Record
 from vastskyd.node.managers import Managers
