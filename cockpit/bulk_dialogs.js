@@ -89,7 +89,7 @@ export const BULK_ACTIONS = [
     {
         text: _("Delete"),
         dangerous: true,
-        appliesTo: volume => !volume.head,
+        appliesTo: (volume, selected) => ![volume, ...selectedGroup(volume, selected)].some(each => each.head),
         dialog: volumes => {
             const phrase = countText(volumes.length);
             return {
@@ -98,6 +98,7 @@ export const BULK_ACTIONS = [
                 fields: () => [{ name: "confirmation", label: format(_("Type $0 to confirm"), `"${phrase}"`) }],
                 valid: ({ confirmation }) => confirmation.trim() === phrase,
                 comesLast: ({ followers }) => followers?.length > 0 && followers.every(name => names(volumes).includes(name)),
+                wholeGroups: true,
                 request: (_values, volume) => volumeRequest(volume, "Delete"),
                 command: () => ["volume", "delete", ...names(volumes)],
             };
@@ -112,7 +113,15 @@ export async function openBulkDialog(action, selected, selection) {
     const spec = await action.dialog(volumes);
     const last = volumes.filter(volume => spec.comesLast?.(volume));
     const first = volumes.filter(volume => !last.includes(volume));
-    const requests = (values, some = [...first, ...last]) => some.map(volume => ({ ...spec.request(values, volume), volume }));
+    const requests = values => [...first, ...last].map(volume => ({ ...spec.request(values, volume), volume }));
+    // The manager checks this last. Other conflicts have the same name.
+    const isExcused = ({ request: { volume }, error }) =>
+        last.includes(volume) && error.message.startsWith(`volume ${volume.name} is followed by `);
+    const refusals = async some => (await dryRunAll(some)).filter(each => !isExcused(each));
+    const check = async all => {
+        const failures = withTheirGroups(await refusals(all), spec.wholeGroups ? all : []);
+        return failures.length > 0 && failureList(_("This would fail for $0 of $1:"), failures, all.length);
+    };
     const joint = values => spec.jointRequest?.(values);
     const title = format(_("$0: $1"), action.text, countText(volumes.length));
     openDialog({
@@ -126,14 +135,19 @@ export async function openBulkDialog(action, selected, selection) {
                 format(_("Skipped, because the action does not apply: $0"), names(skipped).join(", "))),
             spec.intro?.(),
         ],
-        check: values => (spec.valid?.(values) ?? true) && (joint(values) ? dryRun(joint(values)) : checkAll(requests(values, first))),
+        check: values => (spec.valid?.(values) ?? true) && (joint(values) ? dryRun(joint(values)) : check(requests(values))),
         submit: async (values, key) => {
             if (joint(values)) {
                 await execute(joint(values), key, format(_("$0 (done)"), title));
                 volumes.forEach(volume => selection.delete(volume.id));
                 return null;
             }
-            const { failures, running } = await executeAll(requests(values), each => `${key}:${each.volume.id}`);
+            const all = requests(values);
+            const members = all.filter(each => spec.wholeGroups && selectedGroup(each.volume, volumes).length > 1);
+            const kept = withTheirGroups(await refusals(members), members);
+            const accepted = all.filter(each => !kept.some(({ request }) => request === each));
+            const { failures, running } = await executeAll(accepted, each => `${key}:${each.volume.id}`);
+            failures.push(...kept);
             volumes.forEach(volume => selection.delete(volume.id));
             failures.forEach(({ request }) => selection.add(request.volume.id));
             if (failures.length)
@@ -144,7 +158,23 @@ export async function openBulkDialog(action, selected, selection) {
     });
 }
 
-async function checkAll(requests) {
+/** Returns the selected members of the volume's group; none unless its main volume is selected. */
+function selectedGroup(volume, selected) {
+    const main = volume.follows || volume.name;
+    return names(selected).includes(main) ? selected.filter(each => (each.follows || each.name) === main) : [];
+}
+
+/** Adds a failure for each of the requests in whose group another member has failed. */
+function withTheirGroups(failures, requests) {
+    const volumes = requests.map(each => each.volume);
+    const failed = failures.map(({ request }) => request.volume);
+    const error = new Error(_("Its group cannot be deleted as a whole."));
+    const kept = requests.filter(({ volume }) =>
+        !failed.includes(volume) && selectedGroup(volume, volumes).some(each => failed.includes(each)));
+    return [...failures, ...kept.map(request => ({ request, error }))];
+}
+
+async function dryRunAll(requests) {
     const failures = [];
     for (const request of requests) {
         try {
@@ -155,7 +185,7 @@ async function checkAll(requests) {
             failures.push({ request, error });
         }
     }
-    return failures.length > 0 && failureList(_("This would fail for $0 of $1:"), failures, requests.length);
+    return failures;
 }
 
 const failureList = (heading, failures, total) => h("div", { class: "error" }, icon("bad"), h("div", null,

@@ -11,6 +11,8 @@ from tests.dbus.fake_cluster import FakeCluster
 from vastskyd.model.api import requests
 from vastskyd.model.errors import ConflictError
 
+FOLLOWED = "volume db is followed by wal"
+
 
 def add_group(cluster: FakeCluster, **both: object) -> None:
     model = replace(cluster.volumes[0], **both)
@@ -88,7 +90,7 @@ def test_a_follower_is_detached_with_its_main_volume(
 def test_a_whole_group_is_deleted_in_any_order(run: Run, cluster: FakeCluster) -> None:
     def refuse(request: object) -> ConflictError | None:
         is_main = isinstance(request, requests.DeleteVolume) and request.volume == "db"
-        return ConflictError("it has followers") if is_main and not named(cluster) else None
+        return ConflictError(FOLLOWED) if is_main and not named(cluster) else None
 
     add_group(cluster)
     cluster.refuse = refuse

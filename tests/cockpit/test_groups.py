@@ -49,6 +49,23 @@ def test_deleting_a_whole_group(host: SimulatedHost, show: Show) -> None:
     page.shows("No volumes yet.")
 
 
+def test_a_protected_main_volume_keeps_its_followers(host: SimulatedHost, show: Show) -> None:
+    for name in ("db", "wal"):
+        host.do(create(name))
+    for request in (
+        requests.SetFollow(volume="wal", main="db"),
+        requests.SetProtected(volume="db", protected=True),
+    ):
+        host.do(lambda cluster, request=request: cluster.ask(request, requests.Done))
+    page = show(host).go("volumes")
+    page.click("Select all", css="input")
+    page.click("Delete")
+    page.fill("to confirm", "2 volumes")
+    page.shows("Its group cannot be deleted as a whole.")
+    page.click("Delete")
+    page.shows("Failed for 2 of 2 volumes")
+
+
 def test_mount_point_and_options(host: SimulatedHost, show: Show) -> None:
     host.do(create("db", attached="host1"))
     page = show(host).go("volumes/db")

@@ -22,6 +22,13 @@ MUTANTS = (
         _RULES + "a_follower_can_be_used_alone",
     ),
     mutant(
+        "group-deleted-in-part",
+        "the followers are deleted although their main volume is refused",
+        "vastskyd/cli/commands/volume/group_deletion.py",
+        ("if len(accepted) < len(members):", "if False:"),
+        "tests/sim/test_group_deletion.py::test_one_refusal_keeps_all_members",
+    ),
+    mutant(
         "main-volume-with-a-new-id",
         "a main volume loses its followers when it is compacted or replaced",
         _MANAGER + "state/groups/members.py",

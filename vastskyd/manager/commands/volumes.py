@@ -32,6 +32,7 @@ from vastskyd.manager.rules.legs.scrub import begin_scrub
 from vastskyd.manager.rules.pools.thin_pools import new_pool
 from vastskyd.manager.rules.readiness import withheld_hint
 from vastskyd.manager.state.context import NotYetError, PlanningContext, placement_policy
+from vastskyd.manager.state.groups.combinations import check_no_followers
 from vastskyd.manager.state.groups.heads import awaited_follower
 from vastskyd.manager.state.groups.members import followers_of
 from vastskyd.manager.state.leg_status import lacks_legs
@@ -149,10 +150,12 @@ def delete_volume(context: PlanningContext, request: DeleteVolume) -> Job:
             " it",
         )
     check_detached(volume)
+    if not is_deferred:
+        deletion.check_no_clones(context, volume)
+    check_no_followers(context.records, volume)
     if is_deferred:
         outcome = deletion.defer_deletion(context, volume)
     else:
-        deletion.check_no_clones(context, volume)
         deletion.delete_detached(context, volume)
         share = " with its share" if volume.serving and volume.serving.share else ""
         outcome = f"volume {volume.name} deleted{share}; its extents are being wiped"

@@ -13,6 +13,7 @@ from vastskyd.cli.commands.volume.arguments import (
     followers_among,
     split_name,
 )
+from vastskyd.cli.commands.volume.group_deletion import named_groups, without_refused_groups
 from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import check_request, start_jobs
 from vastskyd.cli.options import RequestOptions, job_options, option, yes_option
@@ -62,15 +63,18 @@ def delete_all(
         followers = followers_among(client, names)
         first = (*covered_snapshots(client, tuple(n for n in names if "@" in n)), *followers)
         changes = {name: changes[name] for name in (*first, *changes)}
-        gone = {each.name for each in followers.values()}
+        groups = named_groups(client, names, followers)
+        mains = {group.main for group in groups}
         if not confirmed:
-            found = batch.each(changes, lambda name: _describe(client, name, changes[name], gone))
+            changes = without_refused_groups(client, changes, groups, batch, quietly=True)
+            found = batch.each(changes, lambda name: _describe(client, name, changes[name], mains))
             _confirm(found)
             changes = {name: changes[name] for name in found}
-        if not options.dry_run:
+        changes = without_refused_groups(client, changes, groups, batch, quietly=False)
+        if options.dry_run:  # in which the main volumes would still have their followers
+            changes = {name: each for name, each in changes.items() if name not in mains}
+        else:
             changes = _delete_snapshots(client, changes, batch)
-        elif gone:
-            changes = {n: each for n, each in changes.items() if not _comes_last(client, n, gone)}
         if changes:
             start_jobs(client, changes, options, batch=batch)
             return
@@ -95,14 +99,7 @@ def _delete_snapshots(client: Client, changes: Changes, batch: Batch) -> Changes
     return {name: each for name, each in changes.items() if name not in snapshots}
 
 
-def _comes_last(client: Client, name: str, gone: set[str]) -> bool:
-    """Returns whether it is a main volume whose followers are all `gone` first. A dry run would
-    still find them."""
-    followers = ask_volume(client, name).followers if gone and "@" not in name else ()
-    return bool(followers) and gone.issuperset(followers)
-
-
-def _describe(client: Client, name: str, request: requests.ChangeRequest, gone: set[str]) -> str:
+def _describe(client: Client, name: str, request: requests.ChangeRequest, mains: set[str]) -> str:
     """Validates the request, and returns a description of its target for the prompt."""
     if "@" in name:
         ask_snapshot(client, name)
@@ -111,7 +108,7 @@ def _describe(client: Client, name: str, request: requests.ChangeRequest, gone: 
         followers = () if getattr(request, "alone", False) else view.followers
         return f"{name} (also of {', '.join(followers)})" if followers else name
     view = ask_volume(client, name)
-    if not _comes_last(client, name, gone):
+    if name not in mains:
         check_request(client, request)
     parts = [f"its {view.service.kind} service"] if view.service else []
     if (count := len(view.snapshots)) and not getattr(request, "when_unused", False):

@@ -10,7 +10,6 @@ from vastskyd.manager.state.groups.members import (
     main_of,
 )
 from vastskyd.manager.state.services import how_to_detach
-from vastskyd.manager.state.space.shortage import list_names
 from vastskyd.model.api import requests as r
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.errors import BusyError, ConflictError
@@ -66,11 +65,6 @@ def detach_hint(follower: Volume, main: Volume) -> str:
 def _check_main(
     context: PlanningContext, request: r.ChangeRequest, main: Volume, followers: list[Volume]
 ) -> None:
-    if isinstance(request, r.DeleteVolume):
-        raise ConflictError(
-            f"volume {main.name} is followed by {list_names(each.name for each in followers)}",
-            hint=f"delete its followers first, or release each: {leave_command(followers[0])}",
-        )
     if isinstance(request, r.AttachVolume) and not (main.shared or destination_of(main)):
         for each in followers:
             head = destination_of(each)

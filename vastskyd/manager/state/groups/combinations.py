@@ -67,6 +67,16 @@ def missing_main_volumes(records: ClusterState) -> Iterator[str]:
         )
 
 
+def check_no_followers(records: ClusterState, volume: Volume) -> None:
+    """Must be the last check of a deletion: clients take this error to mean that the volume can be
+    deleted after its followers."""
+    if followers := followers_of(records, volume):
+        raise ConflictError(
+            f"volume {volume.name} is followed by {list_names(each.name for each in followers)}",
+            hint=f"delete its followers first, or release each: {leave_command(followers[0])}",
+        )
+
+
 def group_error(records: ClusterState, follower: Volume, main: Volume) -> ConflictError | None:
     """Returns why the settings of the two volumes do not let one follow the other."""
     return _shape_error(records, follower, main) or _use_error(follower, main)
