@@ -10,7 +10,7 @@ from tests.sim.cluster import SimCluster
 from tests.sim.fixtures import majorities
 from tests.sim.fixtures.managers import settle_on
 from tests.sim.fixtures.recovery import RECORDED_S, lose, recover, says_so
-from tests.sim.served import hosts
+from tests.sim.served import UNIT, hosts, serve, until_state
 from tests.sim.shapes import simulated
 from tests.tiers import long_except
 from vastskyd.model.api import requests as r
@@ -150,6 +150,50 @@ async def test_a_follower_waits_for_its_missing_main_volume(cluster: SimCluster)
     await recover(cluster)
     assert await groups(cluster) == WHOLE
     assert MISSING not in await notes(cluster)
+
+
+@pytest.mark.parametrize("returns", long_except([False, True], False))
+@simulated(three_hosts)
+async def test_units_wait_for_a_missing_follower(cluster: SimCluster, returns: bool) -> None:
+    await create(cluster, "v", copies=1, near="n2", standby=("n1", "n2"))
+    await create(cluster, "wal", copies=1, near="n3", follow="v")
+    await serve(cluster, "wal", mkfs=True)
+    await serve(cluster, "v", units=(UNIT,), mkfs=True)
+    await cluster.attach("v", "n2")
+    await until_state(cluster, "serving")
+    await asyncio.sleep(RECORDED_S)
+    for host in ("n3", "n2"):
+        cluster.world.power_cut(host)
+    cluster.power_on("n2")
+    said = await recovered(cluster, without=("n3",))
+    await asyncio.sleep(90)
+    assert (await cluster.volume("v")).service.state == "starting"
+    assert "volume v is missing 1 of its followers" in said
+    assert "follower-missing" in await problem_kinds(cluster)
+    if returns:
+        cluster.power_on("n3")
+        await cluster.ask(r.BeginRecovery())
+        await recover(cluster)
+    else:
+        await cluster.ask(r.SetFollow(volume="v", main=""))
+    await until_state(cluster, "serving")
+    assert "follower-missing" not in await problem_kinds(cluster)
+
+
+@simulated(hosts)
+async def test_former_followers_are_not_missed(cluster: SimCluster) -> None:
+    await group(cluster)
+    await create(cluster, "left", follow="db")
+    await asyncio.sleep(RECORDED_S)
+    await cluster.ask(r.SetFollow(volume="left", main=""))
+    for name in ("left", "wal"):
+        await cluster.delete(name)
+    assert "followers" not in await recovered(cluster)
+    assert "follower-missing" not in await problem_kinds(cluster)
+
+
+async def problem_kinds(cluster: SimCluster) -> set[str]:
+    return {each.kind for each in (await cluster.status()).worst_problems}
 
 
 async def change_main_volume(cluster: SimCluster, change: str) -> None:

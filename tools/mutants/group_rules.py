@@ -43,6 +43,13 @@ MUTANTS = (
         _SURVIVAL + "a_follower_with_outdated_settings[shared]",
     ),
     mutant(
+        "units-without-a-missing-follower",
+        "a service starts without the follower that a recovery has missed",
+        _MANAGER + "derived/desired_state.py",
+        ("{*present, *volume.missing_followers}", "present"),
+        _SURVIVAL + "units_wait_for_a_missing_follower[False]",
+    ),
+    mutant(
         "follower-without-permission",
         "whoever may create volumes can add a follower to any volume",
         "vastskyd/dbus/interface_types.py",

@@ -100,4 +100,6 @@ VOLUME_FIELDS: Final = {
     "amended": VolumeField(5, Kept.NEVER),
     "remount": VolumeField(8, Kept.NEVER),
     "follows": VolumeField(8, Kept.ALWAYS, stored=True),
+    "followed_by": VolumeField(8, Kept.ALWAYS, stored=True),
+    "missing_followers": VolumeField(8, Kept.ALWAYS),
 }

@@ -17,6 +17,8 @@ def set_follow(context: PlanningContext, request: requests.SetFollow) -> None:
     """A volume that leaves its group keeps its head and its standby heads."""
     volume = context.records.volume(request.volume)
     main = context.records.volume(request.main) if request.main else None
+    if main is None and volume.missing_followers:
+        volume = _give_up_followers(context, volume)
     if volume.follows == (main.repository if main else ""):
         return
     if main is None:
@@ -27,6 +29,15 @@ def set_follow(context: PlanningContext, request: requests.SetFollow) -> None:
         context.records.put(as_follower(context, volume, main))
         _warn_of_lost_failover(context, volume, main)
     context.event(Severity.INFO, "follow-set", volume.id, message)
+
+
+def _give_up_followers(context: PlanningContext, main: Volume) -> Volume:
+    message = f"volume {main.name} no longer waits for its missing followers"
+    context.event(Severity.WARNING, "follow-set", main.id, message)
+    context.warn_always(message)
+    kept = tuple(each for each in main.followed_by if each not in main.missing_followers)
+    context.records.update(main, followed_by=kept, missing_followers=())
+    return context.records.volumes[main.id]
 
 
 def as_follower(context: PlanningContext, volume: Volume, main: Volume) -> Volume:

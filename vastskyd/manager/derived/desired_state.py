@@ -294,7 +294,8 @@ def _followers_for_units(context: PlanningContext, volume: Volume) -> tuple[Volu
     being created has no data that the units could need."""
     if volume.serving is None or not volume.serving.units:
         return ()
-    return tuple(sorted(each.id for each in with_followers(context.records, volume)[1:]))
+    present = (each.id for each in with_followers(context.records, volume)[1:])
+    return tuple(sorted({*present, *volume.missing_followers}))
 
 
 def _snapshot_spec(snapshot: Snapshot) -> SnapshotSpec:

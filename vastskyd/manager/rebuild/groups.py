@@ -4,7 +4,12 @@ from collections.abc import Collection, Iterator
 
 from vastskyd.manager.state.cluster_state import Transaction
 from vastskyd.manager.state.groups.combinations import group_error
-from vastskyd.manager.state.groups.members import copy_standby_heads, is_follower, main_of
+from vastskyd.manager.state.groups.members import (
+    copy_standby_heads,
+    is_follower,
+    main_of,
+    unknown_volumes,
+)
 from vastskyd.model.ids import VolumeId
 
 
@@ -25,3 +30,12 @@ def settle_groups(records: Transaction, returned: Collection[VolumeId] = ()) -> 
             yield f"volume {volume.name} no longer follows {main.name}: {error.message}"
         elif volume.standby != main.standby:
             copy_standby_heads(records, main)
+    yield from _note_missing_followers(records)
+
+
+def _note_missing_followers(records: Transaction) -> Iterator[str]:
+    for main in [each for each in records.volumes.values() if each.followed_by]:
+        missing = unknown_volumes(records, main.followed_by)
+        records.update(main, missing_followers=missing)
+        if set(missing).difference(main.missing_followers) and not main.is_spare:
+            yield f"volume {main.name} is missing {len(missing)} of its followers"

@@ -58,6 +58,7 @@ _SETS: Final[dict[type, dict[str, Callable[[Any], object]]]] = {
         "auto_legs": attrgetter("auto_legs"),
         "outside_class": attrgetter("outside_class"),
         "lost_standby": attrgetter("lost_standby"),
+        "missing_followers": attrgetter("missing_followers"),
         "needs_sources": attrgetter("needs_sources"),
         "served": attrgetter("serving"),
     },
@@ -106,7 +107,8 @@ class Indexes:
     `store_parts` holds the volumes of each object store, and `auto_legs` those with that setting.
     `outside_class` holds the volumes with legs on disks of another class, and `crowded` those with
     `crowded_racks`, by that number, class and sector size.
-    `lost_standby` and `needs_sources` are flags of volumes, and `served` holds those with services.
+    `lost_standby`, `missing_followers` and `needs_sources` hold the volumes with that attribute,
+    and `served` those with services.
     `tagged` holds the volumes by label, label key, identity, and `@NAME` of each manual snapshot.
     `single` counts the volumes with one copy, and `deletions` the deleted extents. `shapes` counts
     the volumes by layout and number of legs, and `volume_bytes` adds up their sizes.
@@ -120,6 +122,7 @@ class Indexes:
     auto_legs: frozenset[VolumeId]
     outside_class: frozenset[VolumeId]
     lost_standby: frozenset[VolumeId]
+    missing_followers: frozenset[VolumeId]
     needs_sources: frozenset[VolumeId]
     served: frozenset[VolumeId]
     crowded: dict[tuple[int, str, int], frozenset[VolumeId]]

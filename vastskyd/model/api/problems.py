@@ -603,6 +603,13 @@ class ProblemKind(StrEnum):
         "A disk was absent when the database was rebuilt.",
         phrases=("disk … is unseen",),
     )
+    FOLLOWER_MISSING = Row(
+        "follower-missing",
+        Severity.ERROR,
+        Remedy.RECOVERY,
+        "A recovery has not found a follower of a volume, whose units therefore do not start.",
+        phrases=("is missing … of its followers",),
+    )
     DISKS_UNKNOWN = Row(
         "disks-unknown",
         Severity.WARNING,

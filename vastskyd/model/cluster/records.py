@@ -521,6 +521,10 @@ class Volume(SparseRecord):
     remount: Remount | None = None
     follows: VolumeId = VolumeId("")
     """The identity of its main volume (manager/state/groups/members.py)."""
+    followed_by: tuple[VolumeId, ...] = ()
+    """The identities of its followers, so that a recovery notices a missing one."""
+    missing_followers: tuple[VolumeId, ...] = ()
+    """Those of them that a recovery has not found. Its units do not start without them."""
 
     @property
     def repository(self) -> VolumeId:

@@ -123,7 +123,7 @@ class Capability(Enum):
         "0.10.0",
         Scope.ALL,  # storage hosts record it for a rebuild of the database
         roles=_MANAGER_AND_HEAD,
-        volumes=lambda volume: volume.follows or (volume.origin and volume.origin.follows),
+        volumes=lambda v: v.follows or v.missing_followers or (v.origin and v.origin.follows),
         for_repair=False,
     )
     REPORTED = Row(

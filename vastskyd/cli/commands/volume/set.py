@@ -39,7 +39,8 @@ from vastskyd.model.cluster.records import COPIES_MAX, CacheMode, Layout, Transp
 @option("--no-standby", is_flag=True, help="Remove all standby heads, disabling failover.")
 @option("--follow", field=requests.SetFollow.main, metavar="VOLUME", callback=not_empty,
         shell_complete=volume_names)  # fmt: skip
-@option("--no-follow", is_flag=True, help="Make the volume independent of its main volume.")
+@option("--no-follow", is_flag=True, help="Make the volume independent of its main volume. A main"
+        " volume gives up the followers that a recovery has not found.")  # fmt: skip
 @option("--transport", field=requests.SetVolumeTransport.transport, type=Choice(Transport))
 @option("--cache", field=requests.SetVolumeCache.cache, type=Choice(CacheMode))
 @option("--label", "add_labels", field=requests.SetLabels.add, multiple=True, metavar="LABEL")

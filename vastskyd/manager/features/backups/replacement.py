@@ -78,7 +78,7 @@ def _replace(context: PlanningContext, old: Volume, new: Volume) -> Volume:
     for extension in context.extensions:
         extension.on_deleted(context, new)  # its own backups remain under its former identity
     stopped = replace(old, name=name, serving=None, schedule=None, backups=(), follows="")
-    context.records.update(stopped, identity=new_volume_id(context))
+    context.records.update(stopped, identity=new_volume_id(context), missing_followers=())
     context.records.put(heir)
     if new.lost_ranges:
         context.warn_always(lost_note(replace(new, name=old.name)))

@@ -2,9 +2,9 @@
 
 from msgspec.structs import replace
 
-from vastskyd.manager.features.groups import changes, guards
+from vastskyd.manager.features.groups import changes, guards, missing
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.extension import Extension
+from vastskyd.manager.state.extension import Extension, Phase
 from vastskyd.manager.state.groups.combinations import (
     missing_main_volumes,
 )
@@ -28,6 +28,9 @@ def _volume_view(context: PlanningContext, volume: Volume, view: VolumeView) -> 
 
 
 GROUPS = Extension[PlanningContext](
+    rules={Phase.VOLUMES: (missing.record_followers,)},
+    has_work=missing.has_outdated_followers,
+    problems=missing.problems,
     check_request=guards.check_request,
     after_request=changes.after_request,
     volume_view=_volume_view,

@@ -3,10 +3,12 @@
 A follower records the identity of its main volume, which survives a compaction and a replacement.
 """
 
+from collections.abc import Iterable
+
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.identities import owner_of
 from vastskyd.model.cluster.records import AttachmentState, Volume
-from vastskyd.model.ids import NodeId
+from vastskyd.model.ids import NodeId, VolumeId
 
 
 def is_follower(volume: Volume) -> bool:
@@ -42,6 +44,11 @@ def without_main_volume(records: ClusterState) -> list[Volume]:
     groups = records.indexes.followers.items()
     ids = (each for main, ids in groups if not owner_of(records, main) for each in ids)
     return sorted((records.volumes[each] for each in ids), key=lambda each: each.name)
+
+
+def unknown_volumes(records: ClusterState, identities: Iterable[VolumeId]) -> tuple[VolumeId, ...]:
+    """Returns the identities that belong to no volume."""
+    return tuple(each for each in identities if owner_of(records, each) is None)
 
 
 def destination_of(volume: Volume) -> NodeId | None:
