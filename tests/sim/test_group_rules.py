@@ -247,3 +247,18 @@ def test_every_host_must_know_groups(monkeypatch: pytest.MonkeyPatch) -> None:
 
     run_older(monkeypatch, {"n2"}, "0.9.0")
     simulate(body, hosts)
+
+
+@simulated(three_hosts)
+async def test_a_detach_ends_the_attach_job_of_a_new_follower(cluster: SimCluster) -> None:
+    await cluster.do(new("db"))
+    await cluster.attach("db", "n1")
+    await cluster.do(new("wal", follow="db"))
+
+    def running() -> list[str]:
+        return [job.kind for job in cluster.state().jobs.values() if job.state == "running"]
+
+    assert "attach" in running()
+    await cluster.detach("db")
+    await cluster.until("no job is left", 30, lambda: not running())
+    assert cluster.state_of("wal").attachment is None

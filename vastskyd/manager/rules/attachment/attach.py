@@ -172,9 +172,7 @@ def head_with_access(old: Attachment | None) -> NodeId | None:
 def detach(context: PlanningContext, volume: Volume) -> Job:
     """Starts detaching the volume and returns the job. If the volume is being repaired, the repair
     continues and only the pending attach is dropped."""
-    for job in context.running_jobs(JobKind.ATTACH, subject=volume.id):
-        why = f"volume {volume.name}: cancelled by a detach request"
-        context.fail_job(job, ConflictError(why))
+    cancel_attach(context, volume)
     for job in context.running_jobs(JobKind.DETACH, subject=volume.id):
         return job
     job = context.start_job(JobKind.DETACH, volume.id, volume.name)
@@ -187,6 +185,12 @@ def detach(context: PlanningContext, volume: Volume) -> Job:
     if volume.attachment.state is not AttachmentState.DETACHING or volume.attachment.then:
         begin_detach(context, volume, volume.attachment)
     return job
+
+
+def cancel_attach(context: PlanningContext, volume: Volume) -> None:
+    for job in context.running_jobs(JobKind.ATTACH, subject=volume.id):
+        why = f"volume {volume.name}: cancelled by a detach request"
+        context.fail_job(job, ConflictError(why))
 
 
 def begin_detach(

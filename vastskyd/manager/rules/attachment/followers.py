@@ -10,6 +10,7 @@ from vastskyd.manager.rules.attachment.attach import (
     attach_on,
     begin_attachment,
     begin_detach,
+    cancel_attach,
     detach,
     with_unclean_head,
 )
@@ -66,6 +67,8 @@ def release_followers(context: PlanningContext, volume: Volume, on: Attachment) 
             continue
         if own.fences or own.state is AttachmentState.UNFENCED:
             continue
+        if on.then is None:
+            cancel_attach(context, each)
         if own.state is not AttachmentState.DETACHING or own.then != on.then:
             begin_detach(context, each, own, then=on.then)
         is_done = is_done and each.id not in context.node_status[on.head].volumes
