@@ -112,6 +112,10 @@ async def test_all_members_are_shared_or_none(cluster: SimCluster) -> None:
     await refused(cluster, new("log", follow="db", shared=True), "log is shared", "--no-shared")
     await cluster.do(r.SetVolume(volume="wal", follow="", shared=True))
     await refused(cluster, FOLLOW, "wal is shared, but db is not", "with --no-shared")
+    await cluster.ask(r.SetShared(volume="db", shared=True))
+    await cluster.ask(FOLLOW)
+    await cluster.do(r.SetVolume(volume="wal", follow="", shared=False))
+    await cluster.ask(r.SetShared(volume="db", shared=False))
     await cluster.do(r.SetVolume(volume="wal", follow="db", shared=False))
     assert (await cluster.volume("wal")).follows == "db"
 

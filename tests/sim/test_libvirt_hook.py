@@ -381,6 +381,20 @@ def test_a_group_starts_elsewhere_whatever_the_order_of_its_disks(run: Run, shar
     run(body, shared=shared)
 
 
+def test_a_migration_leaves_an_unshared_group_alone(run: Run) -> None:
+    async def body(cluster: SimCluster, single: Guest) -> None:
+        await create(cluster, "log", shared=False, follow="v")
+        guest = Guest(cluster, single.root, disk("v") + disk("log"))
+        first, second = cluster.heads[:2]
+        await guest.start(first)
+        with pytest.raises(ConflictError, match="volume v is not shared"):
+            await guest.migrate(second)
+        await verify(cluster, guest)
+        assert hosts_with(cluster) == hosts_with(cluster, "log") == {first}
+
+    run(body, shared=False)
+
+
 def test_an_idle_follower_is_taken_from_another_host(run: Run) -> None:
     async def body(cluster: SimCluster, single: Guest) -> None:
         await create(cluster, "log", shared=False, follow="v")

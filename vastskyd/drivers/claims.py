@@ -173,7 +173,7 @@ async def _claim(
             await _take_from(host, view, node, state, deadline_s, takeover)
         elif takeover.if_shared and state != "attached":
             revoke |= await _is_dead(host, node, takeover)
-    if not (view.shared or view.head == me):
+    if not (also or view.shared or view.head == me):
         await _take_followers(host, view, me, deadline_s, takeover)
     request = requests.AttachVolume(volume=view.id, head=me, also=also, revoke=revoke)
     try:
