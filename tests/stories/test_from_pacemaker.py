@@ -53,7 +53,7 @@ def setting(feature, name):
     return re.search(rf"`({name}=.*?)`", row)[1]
 
 
-async def follow(site, title):
+async def follow(site, title, *, imports=True):
     """Creates the section's units and scripts, and runs its vastskyctl commands."""
     for block in map(dedent, re.findall(r"```\n(.*?) *```", section(title), re.S)):
         path = block.partition("\n")[0].removeprefix("# ")
@@ -62,7 +62,10 @@ async def follow(site, title):
         elif path.startswith("/var/"):
             put(site, path, block)
         for command in re.findall(r"^n1# vastskyctl (.*)", block, re.M):
-            await (import_data(site) if " import " in command else site.run(command))
+            if " import " not in command:
+                await site.run(command)
+            else:
+                await (import_data(site) if imports else copy_files(site))
 
 
 def put(site, path, text):
@@ -77,14 +80,20 @@ async def import_data(site):
         site.n1.sh(f"mkfs.ext4 -q -d /srv/old {device}")
 
 
-async def migrate(site):
+async def copy_files(site):
+    await follow(site, "Copying files instead")
+    (target,) = set(re.findall(r"rsync .* (\S+)", section("Copying files instead")))
+    site.n1.sh(f"echo copied >{target}queries")
+
+
+async def migrate(site, *, imports=True):
     """Leaves the service on n2."""
     put(site, "/var/lib/server.sh", SERVER)
     put(site, "/var/lib/client.sh", CLIENT)
     site.install(UNIT, SERVER_UNIT)
     for head in site.systems.values():
         head.add_accounts(mysql=4001)
-    await follow(site, "Bringing the data over")
+    await follow(site, "Bringing the data over", imports=imports)
 
 
 async def monitored(site):
@@ -128,6 +137,13 @@ async def test_the_imported_service_obeys_the_daily_commands(site):
         await site.run(command)
         running.append("".join(n for n in ("n1", "n2") if site.systems[n].shown(UNIT) == "active"))
     assert running == ["n2", "n2", "n1", "", "n1", "n2", "n2", "", "n2"]
+
+
+@pytest.mark.long
+@recipe
+async def test_the_service_starts_with_copied_files(site):
+    await migrate(site, imports=False)
+    assert (site.n2.sh(f"cat {DATA}/queries"), site.n2.shown(UNIT)) == ("copied", "active")
 
 
 @pytest.mark.long
