@@ -1117,7 +1117,7 @@
       </arg>
     </method>
     <method name="SetFollow">
-      <annotation name="org.gtk.GDBus.DocString" value="Makes the volume follow a main volume, or independent again. The caller needs the permission for both volumes. Errors: Conflict, NotFound. polkit: org.vastsky.vastsky1.change-volume." />
+      <annotation name="org.gtk.GDBus.DocString" value="Makes the volume follow a main volume, or independent again. The caller needs the permission for the volume, and for its present and its new main volume. Errors: Conflict, NotFound. polkit: org.vastsky.vastsky1.change-volume." />
       <arg name="main" type="s" direction="in">
         <annotation name="org.gtk.GDBus.DocString" value="The main volume, with which this one attaches, moves, fails over and is backed up. Empty for none." />
       </arg>

@@ -325,6 +325,28 @@ async def test_each_member_of_a_group_needs_the_permission(
         assert (reply.error_name == DENIED) == ("empty" in names)
 
 
+@pytest.mark.parametrize(
+    "change",
+    [
+        requests.SetFollow(volume="data", main=""),
+        requests.SetFollow(volume="data", main="empty"),
+        requests.SetVolume(volume="data", follow=""),
+        requests.ServeMount(volume="data", mount_options="noatime"),
+        requests.StopServing(volume="data"),
+        requests.RenameVolume(volume="data", name="new"),
+    ],
+)
+async def test_taking_a_follower_from_a_service_needs_its_main_volume(
+    bus: MessageBus, polkit: FakePolkit, cluster: FakeCluster, change: Record
+) -> None:
+    data, *others = cluster.volumes
+    main = replace(data, id=ID, name="hr", followers=("data",))
+    cluster.volumes = (replace(data, follows="hr"), *others, main)
+    polkit.answer, polkit.denied_name = (True, False), "hr"
+    assert (await send(bus, change)).error_name == DENIED
+    assert not cluster.changes()
+
+
 async def test_followers_that_only_the_target_knows_are_left_alone(
     bus: MessageBus, polkit: FakePolkit, cluster: FakeCluster
 ) -> None:

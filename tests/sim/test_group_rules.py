@@ -266,3 +266,13 @@ async def test_a_detach_ends_the_attach_job_of_a_new_follower(cluster: SimCluste
     await cluster.detach("db")
     await cluster.until("no job is left", 30, lambda: not running())
     assert cluster.state_of("wal").attachment is None
+
+
+@pytest.mark.parametrize("main", ["", "other"])
+@simulated(hosts)
+async def test_leaving_a_service_is_warned_of(cluster: SimCluster, main: str) -> None:
+    await group(cluster)
+    await cluster.do(new("other", standby=("n1",)))
+    await serve(cluster, "db", units=(UNIT,))
+    (warning,) = (await cluster.ask(r.SetFollow(volume="wal", main=main))).important_warnings
+    assert f"{UNIT} will start without it" in warning

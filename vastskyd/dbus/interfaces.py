@@ -425,7 +425,7 @@ VOLUME = Interface(
         Method(
             "SetFollow", requests.SetFollow,
             "Makes the volume follow a main volume, or independent again. The caller needs the"
-            " permission for both volumes.",
+            " permission for the volume, and for its present and its new main volume.",
             Action.CHANGE_VOLUME, raises=(ConflictError, NotFoundError),
         ),
         Method(

@@ -46,7 +46,31 @@ async def resolve_arguments(
             found += (describe(text, text) for text in texts)
         else:
             found += [{"name": clean_detail(await _name(cluster, subject, text))} for text in texts]
+    found += [each for each in await _present_main(cluster, request) if each not in found]
     return _without_unknown_followers(request), found + await _followers(cluster, request)
+
+
+async def _present_main(cluster: Cluster, request: Record) -> list[Details]:
+    """Returns the main volume whose service would lose a follower, or be restarted for it."""
+    match request:
+        case requests.SetVolume(follow=None):
+            return []
+        case requests.ReplaceVolume():
+            follower = request.replacement
+        case (
+            requests.SetFollow()
+            | requests.SetVolume()
+            | requests.ServeMount()
+            | requests.StopServing()
+            | requests.RenameVolume()
+        ):
+            follower = request.volume
+        case _:
+            return []
+    if not (name := (await _volume(cluster, follower)).follows):
+        return []
+    main = await _volume(cluster, name)
+    return [describe(main.id, main.name)]
 
 
 async def _followers(cluster: Cluster, request: Record) -> list[Details]:

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 from vastskyd.manager.commands.settings import check_on_heads, check_volume
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.groups.combinations import group_error, main_name
-from vastskyd.manager.state.groups.members import destination_of
+from vastskyd.manager.state.groups.members import destination_of, main_of
 from vastskyd.manager.state.support import check_cluster
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Severity, Volume
@@ -21,6 +21,7 @@ def set_follow(context: PlanningContext, request: requests.SetFollow) -> None:
         volume = _give_up_followers(context, volume)
     if volume.follows == (main.repository if main else ""):
         return
+    _warn_of_units(context, volume)
     if main is None:
         message = f"volume {volume.name} no longer follows {main_name(context.records, volume)}"
         context.records.update(volume, follows="")
@@ -65,4 +66,13 @@ def _warn_of_lost_failover(context: PlanningContext, volume: Volume, main: Volum
         context.warn_always(
             f"volume {volume.name} no longer fails over, because {main.name} has no standby heads;"
             f" to set them: `vastskyctl volume set {main.name} --standby HEAD`"
+        )
+
+
+def _warn_of_units(context: PlanningContext, leaving: Volume) -> None:
+    main = main_of(context.records, leaving)
+    if main and main.serving and main.serving.units:
+        context.warn_always(
+            f"volume {leaving.name} no longer moves with {main.name}, and"
+            f" {', '.join(main.serving.units)} will start without it"
         )
