@@ -10,6 +10,7 @@ from tests.sim.served import ADDRESS, OTHER_UNIT, UNIT, hosts, serve
 from tests.sim.shapes import simulate, simulated
 from vastskyd.manager.state.groups import combinations
 from vastskyd.model.api import requests as r
+from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT
 from vastskyd.model.cluster.policies import VolumePolicy
 from vastskyd.model.errors import BusyError, ConflictError, InvalidError, VastskyError
 from vastskyd.model.units import MIB
@@ -276,3 +277,17 @@ async def test_leaving_a_service_is_warned_of(cluster: SimCluster, main: str) ->
     await serve(cluster, "db", units=(UNIT,))
     (warning,) = (await cluster.ask(r.SetFollow(volume="wal", main=main))).important_warnings
     assert f"{UNIT} will start without it" in warning
+
+
+@simulated(hosts)
+async def test_units_do_not_start_with_an_incomplete_import(cluster: SimCluster) -> None:
+    await group(cluster)
+    await serve(cluster, "db", units=(UNIT,), mkfs=True)
+    await cluster.ask(r.SetLabels(volume="wal", add=(INCOMPLETE_IMPORT,), remove=()))
+    for request in (
+        r.AttachVolume(volume="db", head="n1"),
+        r.ServeMount(volume="db", units=(UNIT,)),
+    ):
+        await refused(cluster, request, "import into volume wal", "--remove-label")
+    await cluster.ask(r.SetLabels(volume="wal", add=(), remove=(INCOMPLETE_IMPORT,)))
+    await cluster.attach("db", "n1")

@@ -13,7 +13,7 @@ from vastskyd.manager.features.policies import loses_own_settings
 from vastskyd.manager.features.reclaim import compaction
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.extension import Extension
-from vastskyd.manager.state.groups.members import followers_of
+from vastskyd.manager.state.groups.members import destination_of, followers_of
 from vastskyd.manager.state.lost_legs import waiting_error
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.model.api import requests as r
@@ -190,6 +190,18 @@ def _check_request(context: PlanningContext, request: r.ChangeRequest) -> None:
             if not row.allows(request) and (error := row.error(context, volume)):
                 is_busy = isinstance(request, row.busy_for)
                 raise BusyError(error.message, hint=error.hint) if is_busy else error
+        if _starts_units(request, volume):
+            for follower in followers_of(context.records, volume):
+                if error := _incomplete(context, follower):
+                    raise error
+
+
+def _starts_units(request: r.ChangeRequest, volume: Volume) -> bool:
+    """An attach that replaces a failed head is not included."""
+    if isinstance(request, r.ServeMount):
+        return bool(request.units)
+    has_units = bool(volume.serving and volume.serving.units)
+    return has_units and isinstance(request, r.AttachVolume) and not destination_of(volume)
 
 
 def _check_deletion(context: PlanningContext, volume: Volume) -> None:
