@@ -157,11 +157,28 @@ async def test_the_monitor_kills_a_hung_service_once_and_follows_a_move(site):
         await asyncio.sleep(2 * POLL_S)
         assert (head.shown(UNIT), (await site.volume("db")).service.restarts) == ("active", 1)
         grows(head, "/run/probes", 15)  # it recovers, and does not answer yet
+        assert "has not answered since its start" in head.log()
     answers(head)
     assert kills(head) == 1
     await site.run("volume move db n1")
     answers(site.n1)
     assert head.shown(MONITOR) == "inactive"
+
+
+@pytest.mark.long
+@recipe
+async def test_the_monitor_survives_restarts_by_systemd(site):
+    """Debian's unit has Restart=, and PartOf= passes each restart on to the monitor."""
+    site.install(f"{UNIT}.d/restart.conf", "[Service]\nRestart=on-abnormal\nRestartSec=0.2")
+    await monitored(site)
+    head = site.n2
+    for count in (1, 2):
+        pid = head.shown(UNIT, "MainPID")
+        head.sh(f"systemctl kill --signal=STOP {UNIT}")
+        head.wait_for(f"! kill -0 {pid}")
+        answers(head)
+        assert (kills(head), head.shown(MONITOR)) == (count, "active")
+    await site.reaches("serving", "n2")
 
 
 @recipe
