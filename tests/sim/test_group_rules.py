@@ -214,9 +214,13 @@ async def test_a_mounted_follower_stays_where_running_units_expect_it(cluster: S
     for request in changes:
         message = f"{UNIT} expects volume wal at /srv/vastsky/wal"
         await refused(cluster, request, message, "volume detach db")
+    await cluster.do(new("raw", follow="db"))
+    rename = r.RenameVolume(volume="raw", name="other")
+    await refused(cluster, rename, "expects volume raw at /dev/vastsky/raw", "volume detach db")
     await cluster.detach("db")
-    for request in reversed(changes):
-        await cluster.ask(request)
+    for request in (rename, *reversed(changes)):
+        (warning,) = (await cluster.ask(request)).important_warnings
+        assert warning.startswith(f"{UNIT} expects volume {request.volume} at")
 
 
 @simulated(hosts)

@@ -2,7 +2,6 @@
 
 from vastskyd.manager.features.groups.addresses import check_addresses
 from vastskyd.manager.features.groups.guards import detach_hint
-from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.groups.combinations import (
     exclusion_of,
@@ -18,6 +17,7 @@ from vastskyd.manager.state.groups.members import (
 )
 from vastskyd.model.api import requests as r
 from vastskyd.model.cluster.records import Volume
+from vastskyd.model.device_names import volume_device
 from vastskyd.model.errors import ConflictError
 
 
@@ -28,7 +28,7 @@ def after_request(context: PlanningContext, _request: r.ChangeRequest) -> None:
         if not (isinstance(old, Volume) and isinstance(new, Volume)):
             continue
         if is_follower(new) and (old.follows, old.repository) == (new.follows, new.repository):
-            _check_changed_follower(records, old, new)
+            _check_changed_follower(context, old, new)
         elif followers := followers_of(records, new):
             if old.repository == new.repository:
                 _check_changed_member(old, new, followers[0], "has followers")
@@ -50,28 +50,28 @@ def _check_changed_member(old: Volume, new: Volume, follower: Volume, role: str)
         )
 
 
-def _check_changed_follower(records: ClusterState, old: Volume, new: Volume) -> None:
-    name, main = main_name(records, new), main_of(records, new)
+def _check_changed_follower(context: PlanningContext, old: Volume, new: Volume) -> None:
+    name, main = main_name(context.records, new), main_of(context.records, new)
     _check_changed_member(old, new, old, f"follows {name}")
     if _units(new) and not _units(old):
         raise ConflictError(
             f"volume {old.name} follows {name}, and only a main volume can have units",
             hint=f"give them to the main volume, or run {leave_command(old)} first",
         )
-    if main and _units(main) and destination_of(main) and (path := _lost_mount_point(old, new)):
-        raise ConflictError(
-            f"{', '.join(_units(main))} expects volume {old.name} at {path}",
-            hint=detach_hint(old, main),
-        )
+    if main and _units(main) and (path := _lost_path(old, new)):
+        message = f"{', '.join(_units(main))} expects volume {old.name} at {path}"
+        if destination_of(main):
+            raise ConflictError(message, hint=detach_hint(old, main))
+        context.warn_always(f"{message}; change its links and settings before you attach {name}")
 
 
 def _units(volume: Volume) -> tuple[str, ...]:
     return volume.serving.units if volume.serving else ()
 
 
-def _lost_mount_point(old: Volume, new: Volume) -> str:
+def _lost_path(old: Volume, new: Volume) -> str:
     """Returns the path that the volume leaves because it is renamed or no longer served."""
     if old.serving is None:
-        return ""
+        return "" if old.name == new.name else volume_device(old.name)
     is_moved = new.serving is None or (old.name != new.name and not new.serving.path)
     return old.serving.mount_point(old.name) if is_moved else ""
