@@ -77,6 +77,17 @@ async def test_compaction(cluster: SimCluster, name: str) -> None:
     assert await groups(cluster) == WHOLE
 
 
+@simulated(hosts)
+async def test_a_compacted_follower_has_the_present_standby_heads(cluster: SimCluster) -> None:
+    await group(cluster, thin=True)
+    await cluster.attach("wal", "n1")
+    await cluster.detach("wal")
+    job = await cluster.start_job(r.CompactVolume(volume="wal"))
+    await cluster.ask(r.SetStandby(volume="db", heads=("n2",)))
+    await cluster.until("it has ended", 120, lambda: cluster.state().jobs[job.id].state == "done")
+    assert cluster.state_of("wal").standby == ("n2",)
+
+
 @pytest.mark.parametrize("name", WHOLE)
 @simulated(hosts)
 async def test_replacement(cluster: SimCluster, name: str) -> None:

@@ -122,7 +122,9 @@ def _succeed(context: PlanningContext, source: Volume, clone: Volume) -> None:
             BackupPlan(target=p.target, schedule=p.schedule) for p in source.backups if p.schedule
         )
     defer_deletion(context, source)
-    context.records.update(clone, backups=plans)
+    # A follower may have received other standby heads from its main volume meanwhile.
+    heads = {"standby": source.standby, "lost_standby": source.lost_standby}
+    context.records.update(clone, backups=plans, **heads)
 
 
 def _with_final_name(records: Transaction, clone: Volume, name: str) -> Volume:
