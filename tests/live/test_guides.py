@@ -101,7 +101,7 @@ def examples(page: Path) -> list[tuple[str, list[str]]]:
         output = None
         for line in block.splitlines():
             prompt = re.match(r" *\w*# vastskyctl ", line)
-            if output is not None and not prompt:
+            if output is not None and not (prompt or re.match(r" *\w+# ", line)):
                 output.append(line)
                 continue
             commands = re.findall(r"(?<![`\w])vastskyctl ([a-z][^#&|;<>)]*)", line)
