@@ -35,7 +35,9 @@ from tests.sim.fixtures.instants import (
     refused,
 )
 from tests.sim.fixtures.moves import must
+from tests.sim.fixtures.recovery import RECORDED_S, lose, recover
 from tests.sim.fixtures.releases import run_older
+from tests.sim.served import hosts
 from tests.tiers import long_except
 from vastskyd.model.api import requests
 from vastskyd.model.errors import DeviceError, NotFoundError
@@ -337,6 +339,29 @@ async def test_nothing_expires_while_a_follower_is_damaged(cluster: SimCluster) 
     assert len(labels(target, "wal")) == 2
     await must(cluster, "backup schedule db --off")
     assert (await cluster.volume("wal")).backups == ()
+
+
+@pytest.mark.long
+@simulated(lambda: hosts(3))
+async def test_nothing_expires_while_a_follower_is_missing(cluster: SimCluster) -> None:
+    target = await add_target(cluster)
+    await must(cluster, "volume create db 8M --thin --copies 1 --near n2 --attach n2")
+    await must(cluster, "volume create wal 8M --thin --copies 1 --near n3 --follow db")
+    await must(cluster, "backup schedule db --every 5m --keep-last 1")
+    await cluster.until("the first", 120, lambda: labels(target, "db"))
+    complete = labels(target, "db")
+    await must(cluster, "volume detach db")
+    await asyncio.sleep(RECORDED_S)
+    cluster.world.power_cut("n3")
+    await lose(cluster)
+    await recover(cluster, without=("n3",))
+    await add_target(cluster)
+    await must(cluster, "backup schedule db --every 5m --keep-last 1")
+    await asyncio.sleep(400)
+    assert labels(target, "db") == labels(target, "wal") == complete
+    await must(cluster, "volume set db --no-follow")
+    await cluster.until("backups continue", 400, lambda: labels(target, "db") != complete)
+    await must(cluster, "backup schedule db --off")
 
 
 @pytest.mark.long

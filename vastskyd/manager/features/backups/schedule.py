@@ -78,6 +78,7 @@ def _can_start(context: PlanningContext, volume: Volume, target: str) -> bool:
     is_changing = (is_in_transition(v) or v.state is VolumeState.CREATING for v in members)
     return not (members[1:] and any(is_changing)) and all(
         INCOMPLETE_IMPORT not in each.labels
+        and not each.missing_followers
         and claimants(context.records, each.repository) == [each]
         and _is_readable(context, each, _head_of(each))
         and backup_in_progress(context, each.id, target) is None

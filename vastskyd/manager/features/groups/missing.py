@@ -35,11 +35,10 @@ def problems(context: PlanningContext) -> Iterator[Problem]:
     for each in sorted(context.records.indexes.missing_followers):
         if (main := context.records.volumes[each]).is_spare:
             continue
-        held = ", so its units do not start" if main.serving and main.serving.units else ""
         yield Problem.of(
             ProblemKind.FOLLOWER_MISSING,
             message=f"volume {main.name} is missing {len(main.missing_followers)} of its"
-            f" followers{held}",
+            " followers, so it starts no units, and no scheduled snapshots or backups",
             hint="bring their hosts or disks back; if they are lost, give them up with"
             f" `vastskyctl volume set {main.name} --no-follow`",
         ).concerning(SubjectType.VOLUME, main.id, main.name)

@@ -75,7 +75,7 @@ def _is_retrying(context: PlanningContext, volume: Volume, schedule: SnapshotSch
 def _is_busy(volume: Volume) -> bool:
     has_steps = volume.pool is not None and volume.pool.steps and volume.user_attachment()
     is_incomplete = volume.state is VolumeState.CREATING or INCOMPLETE_IMPORT in volume.labels
-    return bool(has_steps) or is_incomplete or is_in_transition(volume)
+    return bool(has_steps or volume.missing_followers) or is_incomplete or is_in_transition(volume)
 
 
 def _make_snapshots(context: PlanningContext, volume: Volume, schedule: SnapshotSchedule) -> None:
