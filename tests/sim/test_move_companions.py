@@ -6,9 +6,10 @@ import pytest
 
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.applications import (
+    WEB_ADDRESS,
     WebSite,
     add_mount,
-    problem_of,
+    break_member,
     serving_head,
     until_served,
 )
@@ -32,6 +33,7 @@ from tests.sim.served import OTHER_UNIT, UNIT, kernel_of, steps_on
 from tests.sim.shapes import simulated
 from tests.tiers import long_except
 from vastskyd.manager.rules.attachment.move_state import RETRY_PAUSES_S
+from vastskyd.model.api.views import Problem
 from vastskyd.simulator.faults import Fault, FaultKind
 
 ALL_HEADS = f"--standby {SOURCE} {STANDBY}"
@@ -117,33 +119,119 @@ async def test_services_that_crash_everywhere_do_not_chase_each_other(cluster: S
         each.cancel()
 
 
-@pytest.mark.parametrize("fault", long_except(["unit", "link"], "unit"))
-@simulated(three_hosts)
-async def test_service_stays_with_a_mount_that_it_may_need(cluster: SimCluster, fault: str) -> None:
-    await start(cluster, "service")
-    await add_mount(cluster, "files")
-    kernel = kernel_of(cluster, SOURCE)
+async def separations(cluster: SimCluster) -> list[Problem]:
+    problems = (await cluster.status()).worst_problems
+    return [each for each in problems if each.kind == "service-separated"]
+
+
+def break_head(cluster: SimCluster, fault: str) -> None:
     if fault == "unit":
         break_unit(cluster, SOURCE)
     else:
-        kernel.without_carrier.add(NETWORK)
-    await asyncio.sleep(150)
-    assert "vastskyctl volume set files --follow v" in (await problem_of(cluster, "v")).hint
-    kernel.broken_units.clear()
-    kernel.without_carrier.clear()
-    await until_served(cluster, SOURCE, "v", "files", within_s=70)
-    assert await heads_so_far(cluster) == [SOURCE]
+        kernel_of(cluster, SOURCE).without_carrier.add(NETWORK)
+
+
+@pytest.mark.parametrize("fault", long_except(["unit", "link"], "link"))
+@simulated(three_hosts)
+async def test_service_starts_after_the_mount_that_it_takes_along(
+    cluster: SimCluster, fault: str
+) -> None:
+    await start(cluster, "service")
+    await add_mount(cluster, "files")
+    await asyncio.sleep(10)
+    kernel_of(cluster, FIRST).service_start_s = 3
+    break_head(cluster, fault)
+    await cluster.until("it leaves", 100, lambda: cluster.owner("v") == FIRST)
+    assert serving_head(cluster, "files") == FIRST
+    await until_served(cluster, FIRST, "v", within_s=10)
+    await asyncio.sleep(10)
+    assert not await separations(cluster)
+    assert not cluster.state_of("v").attachment.history.companions
 
 
 @pytest.mark.long
 @simulated(three_hosts)
-async def test_mount_stays_with_a_service_that_may_need_it(cluster: SimCluster) -> None:
+async def test_mount_leaves_with_the_last_of_its_services(cluster: SimCluster) -> None:
+    await start(cluster, "service")
+    await add_mount(cluster, "web", f"--unit {OTHER_UNIT} --address {WEB_ADDRESS}")
+    await add_mount(cluster, "files")
+    await asyncio.sleep(10)
+    break_head(cluster, "link")
+    await cluster.until("one leaves", 60, lambda: FIRST in map(cluster.owner, ("v", "web")))
+    assert serving_head(cluster, "files") == FIRST
+    await until_served(cluster, FIRST, "v", "web", within_s=10)
+
+
+@pytest.mark.long
+@simulated(three_hosts)
+async def test_mount_with_a_passing_error_is_taken_along(cluster: SimCluster) -> None:
     await start(cluster, "service")
     await add_mount(cluster, "files")
-    kernel_of(cluster, FIRST).unservable.add(cluster.state_of("files").id)
+    await asyncio.sleep(10)
+    break_unit(cluster, SOURCE)
+    await asyncio.sleep(45)
+    break_member(cluster, SOURCE, "files")
+    await until_served(cluster, FIRST, "v", within_s=50)
+    assert serving_head(cluster, "files") == FIRST
+
+
+@pytest.mark.long
+@simulated(three_hosts)
+async def test_service_that_fails_everywhere_returns_with_its_mount(cluster: SimCluster) -> None:
+    await start(cluster, "service")
+    await add_mount(cluster, "files")
+    await asyncio.sleep(10)
+    break_unit(cluster, *HEADS)
+    await asyncio.sleep(250)
+    kernel_of(cluster, SOURCE).broken_units.clear()
+    await until_served(cluster, SOURCE, "v", "files", within_s=70)
+
+
+@pytest.mark.parametrize(
+    ("obstacle", "remedy"),
+    long_except(
+        [("shell", "move"), ("service", "standby"), ("failure", "detach")], ("shell", "move")
+    ),
+)
+@simulated(three_hosts)
+async def test_mount_that_cannot_come_along_is_reported(
+    cluster: SimCluster, obstacle: str, remedy: str
+) -> None:
+    await start(cluster, "service")
+    await add_mount(cluster, "files")
+    if obstacle == "shell":
+        steps_on(cluster, SOURCE, "files").programs.append("bash")
+    elif obstacle == "service":
+        await add_mount(cluster, "web", f"--unit {OTHER_UNIT}")
+    else:
+        break_member(cluster, FIRST, "files")
+    await asyncio.sleep(10)
+    break_head(cluster, "link")
+    await until_served(cluster, FIRST, "v", within_s=45)
+    await asyncio.sleep(60 if obstacle == "failure" else 10)
+    head = SECOND if obstacle == "failure" else SOURCE
+    (problem,) = await separations(cluster)
+    assert f"{FIRST}, but files, which it may need, is mounted on {head}" in problem.message
+    steps_on(cluster, SOURCE, "files").programs.clear()
+    commands = {
+        "move": f"volume move files {FIRST}",
+        "standby": f"volume set files --standby {SECOND}",
+        "detach": "volume detach files",
+    }
+    await must(cluster, commands[remedy])
+    assert not await separations(cluster)
+
+
+@pytest.mark.long
+@simulated(three_hosts)
+async def test_failover_that_separates_a_mount_is_reported(cluster: SimCluster) -> None:
+    await start(cluster, "service")
+    await add_mount(cluster, "files")
+    break_member(cluster, FIRST, "files")
     cluster.world.power_cut(SOURCE)
-    await asyncio.sleep(100)
-    assert cluster.owner("files") == cluster.owner("v") == FIRST
+    await until_served(cluster, SECOND, "files", within_s=50)
+    await asyncio.sleep(5)
+    assert (serving_head(cluster, "v"), len(await separations(cluster))) == (FIRST, 1)
 
 
 @pytest.mark.long

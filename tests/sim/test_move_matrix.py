@@ -9,7 +9,7 @@ from itertools import product
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.fixtures.applications import WebSite, until_served
+from tests.sim.fixtures.applications import WebSite, add_mount, break_member, until_served
 from tests.sim.fixtures.groups import (
     MEMBERS,
     array_fault,
@@ -215,11 +215,6 @@ async def fail_member_briefly(cluster: SimCluster, member: str) -> None:
     cluster.world.plan.clear()
 
 
-def break_member(cluster: SimCluster, head: str, member: str) -> None:
-    kernel_of(cluster, head).unservable.add(cluster.state_of(member).id)
-    steps_on(cluster, head, member).running = False
-
-
 async def keep_member_crashing(cluster: SimCluster, member: str) -> None:
     for _ in range(1800):
         await asyncio.sleep(2)
@@ -329,3 +324,29 @@ async def test_service_ends_beside_the_database_that_it_needs(
         kernel_of(cluster, FIRST).unservable.clear()
     await asyncio.sleep(20)
     await until_served(cluster, head, "v", "web", within_s=360)
+
+
+@pytest.mark.parametrize(
+    ("cause", "member", "fault"),
+    long_except(
+        cells_of(("v",), (*OF_HOSTS, "array", "service", "crash-loop")),
+        ("maintenance", "v", "service"),
+    ),
+)
+@simulated(three_hosts)
+async def test_service_moves_with_a_mount_that_it_may_need(
+    cluster: SimCluster, cause: str, member: str, fault: str
+) -> None:
+    """`volume move` and `volume failover` name only the service."""
+    await start(cluster, "service")
+    await add_mount(cluster, "files")
+    await asyncio.sleep(10)
+    job = await begin_with_fault(cluster, cause, member, fault)
+    head = FIRST if fault == "none" else SOURCE if cause == "move" else SECOND
+    if job is not None:
+        job = await asyncio.wait_for(cluster.job(job), 300)
+        assert cause != "maintenance" or job.state is JobState.DONE, job.message
+    await until_served(cluster, head, "v", within_s=200)
+    await asyncio.sleep(20)
+    await until_served(cluster, head, "v", within_s=200)
+    await until_served(cluster, SOURCE if cause in ("move", "failover") else head, "files")

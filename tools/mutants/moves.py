@@ -68,9 +68,16 @@ MUTANTS = (
     mutant(
         "move-leaves-second-mount",
         "a failing service leaves a mount that it may need",
-        _CHOICE,
-        (" and inseparable(context, volume):", " and False:"),
-        f"{_COMPANIONS}service_stays_with_a_mount_that_it_may_need[unit]",
+        "vastskyd/manager/rules/attachment/detaches.py",
+        ("if send_mounts_ahead(context, volume, attachment):", "if True:"),
+        f"{_COMPANIONS}service_starts_after_the_mount_that_it_takes_along[link]",
+    ),
+    mutant(
+        "move-hides-separation",
+        "status is ok although a service has left a mount that it may need",
+        "vastskyd/manager/rules/rest.py",
+        (" or history.companions", ""),
+        f"{_COMPANIONS}mount_that_cannot_come_along_is_reported[shell-move]",
     ),
     mutant(
         "move-rests-apart",

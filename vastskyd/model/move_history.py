@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import ClassVar
 
-from vastskyd.model.ids import NodeId
+from vastskyd.model.ids import NodeId, VolumeId
 from vastskyd.model.record import PointInTime, SparseRecord
 
 
@@ -47,6 +47,7 @@ class MoveHistory(SparseRecord):
         "fault": 8,
         "has_left": 8,
         "has_stayed": 8,
+        "companions": 8,
     }
 
     attempts: tuple[FailedAttempt, ...] = ()
@@ -66,6 +67,9 @@ class MoveHistory(SparseRecord):
     has_stayed: bool = False
     """Whether a warning has said that the volume has left a head after a fault, or that it stays on
     one. Each is sent once, until `attempts` are forgotten."""
+    companions: tuple[VolumeId, ...] = ()
+    """The mounts that it may need, or the services that may need it, on the heads that it has left
+    after a fault. Each is forgotten when both run on one head again."""
 
     @property
     def has_failures(self) -> bool:

@@ -1,10 +1,13 @@
-"""Reports repeated restarts and slow starts of services, and faults of their addresses."""
+"""Reports restarts and slow starts of services, and faults of their addresses and mounts."""
 
 from collections.abc import Iterator
 
+from vastskyd.manager.rules.attachment.companions import may_need
+from vastskyd.manager.rules.attachment.mounts import separated_from
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.groups.heads import name_to_move
+from vastskyd.manager.state.groups.heads import head_of, name_to_move
 from vastskyd.manager.state.services import restart_log, service_report
+from vastskyd.manager.state.space.shortage import list_names
 from vastskyd.model.api.problems import ProblemKind
 from vastskyd.model.api.views import Problem, SubjectType
 from vastskyd.model.cluster.records import Volume
@@ -12,7 +15,25 @@ from vastskyd.model.state.service_report import SLOW_START_S
 from vastskyd.model.times import format_duration
 
 
+def _separations(context: PlanningContext, volume: Volume) -> Iterator[Problem]:
+    """Names only one pair, because a head may have had a hundred mounts."""
+    if not (others := separated_from(context, volume)):
+        return
+    first = others[0]
+    service, mount = (volume, first) if may_need(context, volume, first) else (first, volume)
+    more = f" ({volume.name} is also apart from {list_names(e.name for e in others[1:])})"
+    yield Problem.of(
+        ProblemKind.SERVICE_SEPARATED,
+        message=f"volume {service.name} runs on {head_of(service)}, but {mount.name}, which it may"
+        f" need, is mounted on {head_of(mount)}{more if others[1:] else ''}",
+        hint=f"if it does, run `vastskyctl volume move {mount.name} {head_of(service)}` and"
+        f" `vastskyctl volume set {mount.name} --follow {service.name}`; otherwise give"
+        f" {mount.name} other standby heads",
+    ).concerning(SubjectType.VOLUME, volume.id, volume.name)
+
+
 def service_problems(context: PlanningContext, volume: Volume) -> Iterator[Problem]:
+    yield from _separations(context, volume)
     report = service_report(context, volume)
     if report is None or volume.attachment is None:
         return

@@ -185,7 +185,8 @@ class RestJudge:
         if volume.serving and volume.serving.digest() != attachment.history.working_settings:
             return False
         silence = recent_silence(self._context, attachment)
-        if attachment.history.has_failures or (silence and silence.false_alarms):
+        history = attachment.history
+        if history.has_failures or history.companions or (silence and silence.false_alarms):
             return False
         if not all(segment.initialised for segment in volume.active_segments()):
             return False

@@ -152,6 +152,8 @@ def _only_waits(context: PlanningContext, volume: Volume) -> bool:
         return False
     if len(members_of(context.records, volume)) > 1:
         return False
+    if on.history.companions and (on.move_target or not on.is_in_transit):
+        return False
     if not ((head := context.node_status[on.head]).online and head.fresh):
         return False
     if (pool := volume.pool) is not None:

@@ -399,6 +399,14 @@ class ProblemKind(StrEnum):
         " log in to its domain. It keeps retrying.",
         phrases=("is not served on",),
     )
+    SERVICE_SEPARATED = Row(
+        "service-separated",
+        Severity.WARNING,
+        Remedy.SERVICES,
+        "A fault has separated a service from a volume that was mounted on its head without units"
+        " or an address, and has the same standby heads.",
+        phrases=("which it may need",),
+    )
     SERVICE_UNSTABLE = Row(
         "service-unstable",
         Severity.WARNING,

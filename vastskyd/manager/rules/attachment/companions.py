@@ -3,7 +3,8 @@
 An administrator declares that with `--follow`, and such a group moves as one volume (followers.py).
 Of other volumes the cluster knows only that they had the same head, so that one application may
 need several. These *companions* leave a head for the same successor. Among those with the same
-standby heads, a failure of one moves no other, and separates them only as a trial.
+standby heads, a failure of one interrupts no other service. It moves only the mounts that no other
+service can need (mounts.py).
 
 Shares and object stores depend on no other local volume, and have no companions.
 """
@@ -11,7 +12,7 @@ Shares and object stores depend on no other local volume, and have no companions
 from collections import Counter
 from collections.abc import Iterator
 
-from vastskyd.manager.rules.attachment.move_state import source_of_move
+from vastskyd.manager.rules.attachment.move_state import failed_attempt, is_refused, source_of_move
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.groups.members import members_of
 from vastskyd.manager.state.leg_status import volume_status
@@ -88,8 +89,7 @@ def dependent_services(context: PlanningContext, volume: Volume) -> list[Volume]
 
 
 def _companions_on(context: PlanningContext, volume: Volume, head: NodeId) -> Iterator[Volume]:
-    """Yields the companions that stay on `head`. Those that have failed there do not count, or
-    volumes that fail everywhere would chase each other."""
+    """Yields the companions on `head`: the volume's source, or one to which they have moved."""
     own, source = application_attachment(volume), source_of_move(volume)
     if own is None or volume.shared:
         return
@@ -98,15 +98,22 @@ def _companions_on(context: PlanningContext, volume: Volume, head: NodeId) -> It
     for each in sorted(context.records.indexes.attached_on.get(head, frozenset()) - members):
         other = context.records.volumes[each]
         on = application_attachment(other)
-        if on is None or on.head != head or on.move_target or is_ending(on) or other.shared:
+        if on is None or on.head != head or is_ending(on) or other.shared:
             continue
         if {*other.standby, source} != {*volume.standby, source} or not other.standby:
             continue
-        if any(attempt.head == head for attempt in on.history.attempts):
-            continue
         attracts = _attracts(context, on, max(on.since_s, began_s or context.wall_s))
-        if head == source or (on.origin == source and attracts):
+        if head == source or (on.origin == source and attracts) or each in own.history.companions:
             yield other
+
+
+def _settled_on(context: PlanningContext, volume: Volume, head: NodeId) -> Iterator[Volume]:
+    """Yields the companions that stay on `head`. Those that have failed there do not count, or
+    volumes that fail everywhere would chase each other."""
+    for each in _companions_on(context, volume, head):
+        on = each.attachment
+        if on and not on.move_target and all(a.head != head for a in on.history.attempts):
+            yield each
 
 
 def _has_error(context: PlanningContext, volume: Volume) -> bool:
@@ -115,34 +122,64 @@ def _has_error(context: PlanningContext, volume: Volume) -> bool:
 
 
 def _working_on(context: PlanningContext, volume: Volume, head: NodeId) -> list[Volume]:
-    return [each for each in _companions_on(context, volume, head) if not _has_error(context, each)]
+    return [each for each in _settled_on(context, volume, head) if not _has_error(context, each)]
+
+
+def _has_failures(volume: Volume) -> bool:
+    return volume.attachment is not None and bool(volume.attachment.history.attempts)
 
 
 def _is_in_transit(volume: Volume) -> bool:
     return volume.attachment is not None and volume.attachment.is_in_transit
 
 
-def inseparable(context: PlanningContext, volume: Volume) -> list[Volume]:
-    """Returns the companions from which a failure must not take the volume, even as a trial. A unit
-    starts without a mount that it does not assert, and then writes to the root file system.
+def may_need(context: PlanningContext, service: Volume, mount: Volume) -> bool:
+    """Returns whether the settings suggest that the service uses the mount. A unit starts without a
+    mount that it does not assert, and then writes to the root file system.
 
     The members of a group have declared what they need."""
+    is_pair = _has_units(service) and _is_bare_mount(mount)
+    return is_pair and not any(members_of(context.records, each)[1:] for each in (service, mount))
 
-    def is_alone(each: Volume) -> bool:
-        return len(members_of(context.records, each)) == 1
 
+def counterparts(context: PlanningContext, volume: Volume) -> list[Volume]:
+    """Returns the companions on the volume's head that it may need, or that may need it."""
     on = volume.attachment
-    if not (on and is_alone(volume) and (_has_units(volume) or _is_bare_mount(volume))):
+    if not (on and volume.standby and (_has_units(volume) or _is_bare_mount(volume))):
         return []
-    is_partner = _is_bare_mount if _has_units(volume) else _has_units
-    found = filter(is_partner, _working_on(context, volume, on.head))
-    # If both fail, the mount leaves first. Otherwise each would wait for the other.
-    return [e for e in found if is_alone(e) and (_has_units(volume) or not _is_in_transit(e))]
+    found = _companions_on(context, volume, on.head)
+    return [e for e in found if may_need(context, volume, e) or may_need(context, e, volume)]
+
+
+def is_mounting(context: PlanningContext, volume: Volume) -> bool:
+    """Returns whether the volume is arriving without an error, perhaps in a file system check."""
+    on = volume.attachment
+    is_arriving = on and on.is_in_transit and not (on.move_target or failed_attempt(on))
+    return bool(is_arriving) and not _has_error(context, volume)
 
 
 def awaits_mount(context: PlanningContext, volume: Volume) -> bool:
     """Returns whether a companion that the volume's units may need has yet to be mounted."""
-    return any(map(_is_in_transit, inseparable(context, volume)))
+    found = counterparts(context, volume) if _has_units(volume) else ()
+    return any(is_mounting(context, each) for each in found)
+
+
+def other_services(context: PlanningContext, service: Volume, mount: Volume) -> list[Volume]:
+    """Returns the volumes besides `service` that may need the mount on its present head."""
+    on = mount.attachment
+    found = _companions_on(context, service, on.head) if on else ()
+    return [each for each in found if may_need(context, each, mount)]
+
+
+def is_portable(context: PlanningContext, service: Volume, mount: Volume) -> bool:
+    """Returns whether the mount would leave the service's head together with it."""
+    on, own = mount.attachment, service.attachment
+    if not (on and own and on.head == own.head and may_need(context, service, mount)):
+        return False
+    if on.fences or on.move_target or is_refused(context, on) or is_mounting(context, mount):
+        return False
+    others = (each.attachment for each in other_services(context, service, mount))
+    return all(each and each.move_target for each in others)
 
 
 def has_warming_companion(context: PlanningContext, volume: Volume, head: NodeId) -> bool:
@@ -159,10 +196,12 @@ def _is_warming(context: PlanningContext, volume: Volume) -> bool:
 
 def companion_heads(context: PlanningContext, volume: Volume, heads: list[NodeId]) -> list[NodeId]:
     """Returns those of the heads that have companions which the volume's units may need: first
-    the head that it has left, and then the others by their number of companions."""
+    the head that it has left, and then the others by their number of companions. A mount that
+    can go anywhere with the volume does not count."""
     found = Counter(
         head
         for head in (heads if _has_units(volume) else ())
-        for _ in _companions_on(context, volume, head)
+        for each in _settled_on(context, volume, head)
+        if _has_failures(each) or not is_portable(context, volume, each)
     )
     return sorted(found, key=lambda head: (head != source_of_move(volume), -found[head]))

@@ -16,6 +16,7 @@ from vastskyd.manager.rules.attachment.followers import (
     release_followers,
     return_main_volume,
 )
+from vastskyd.manager.rules.attachment.mounts import send_mounts_ahead
 from vastskyd.manager.rules.attachment.moves import continue_move, refuse_move
 from vastskyd.manager.rules.hosts.maintenance import keep_on
 from vastskyd.manager.state.context import PlanningContext
@@ -59,7 +60,8 @@ def follow_detach(context: PlanningContext, volume: Volume, attachment: Attachme
     elif status is None and attachment.mending:
         finish_detach(context, volume, attachment)
     elif status is None and not main and release_followers(context, volume, attachment):
-        _detached(context, volume, attachment)
+        if send_mounts_ahead(context, volume, attachment):
+            _detached(context, volume, attachment)
     elif status and _is_refusing(context, main or volume, status):
         users = "; ".join(status.users) or "it is open"
         keeping = msgspec.structs.replace(attachment, then=None)

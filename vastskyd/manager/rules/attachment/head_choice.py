@@ -12,7 +12,6 @@ from vastskyd.manager.rules.attachment.companions import (
     companion_heads,
     dependent_services,
     has_warming_companion,
-    inseparable,
     volumes_of_head,
 )
 from vastskyd.manager.rules.attachment.move_state import (
@@ -130,8 +129,6 @@ def destination(context: PlanningContext, volume: Volume, why: Vacancy) -> NodeI
         return untried_source if move.planned else None
     if is_requested and (untried_source or why is Vacancy.FAILED):
         return untried_source or _resting_head(context, volume, on)
-    if why in (Vacancy.FAILED, Vacancy.CUT_OFF) and inseparable(context, volume):
-        return None
     may_try = len(failed_heads(context, volume)) < ATTEMPTS_MAX
     standby = _best_standby(context, volume, is_untried) if may_try else None
     if why is Vacancy.LOST:

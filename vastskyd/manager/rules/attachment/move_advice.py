@@ -1,18 +1,15 @@
 """Tells the administrator why a volume that fails stays on its head, and how to continue."""
 
-from vastskyd.manager.rules.attachment.companions import inseparable
 from vastskyd.manager.rules.attachment.move_state import (
     REFUSAL_PAUSE_S,
     failed_attempt,
     is_refused,
     late_follower,
 )
-from vastskyd.manager.rules.readiness import has_client_link
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import is_attached, volume_status
 from vastskyd.manager.state.lost_legs import assembly_message, lost_legs_hint
 from vastskyd.manager.state.services import mount_problem
-from vastskyd.manager.state.space.shortage import list_names
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.times import format_duration
 
@@ -29,15 +26,13 @@ def failure_hint(context: PlanningContext, volume: Volume) -> str:
             f" {format_duration(REFUSAL_PAUSE_S)}"
         )
     if failed_attempt(on) is None:
-        is_cut_off = has_client_link(context, volume, on.head) is False
-        return _companion_note(context, volume) if is_cut_off else ""
+        return ""
     others = [f"{each.head} ({each.error})" for each in on.history.attempts if each.head != on.head]
     also = f"it has also failed on {', '.join(others)}. " if others else ""
     command = f"`vastskyctl volume move {volume.name} HEAD`"
     if volume.shared:
         command = f"`vastskyctl volume failover {volume.name} HEAD`"
-    advice = f"{also}{on.head} keeps trying: remove the cause there, or run {command}"
-    return "; ".join(filter(None, (advice, _companion_note(context, volume))))
+    return f"{also}{on.head} keeps trying: remove the cause there, or run {command}"
 
 
 def follower_fault(context: PlanningContext, volume: Volume) -> str:
@@ -52,14 +47,3 @@ def follower_fault(context: PlanningContext, volume: Volume) -> str:
         return prefix + assembly_message(context, late, status)
     attempt = failed_attempt(on)
     return attempt.error if attempt and not is_attached(late) else ""
-
-
-def _companion_note(context: PlanningContext, volume: Volume) -> str:
-    if not (found := inseparable(context, volume)):
-        return ""
-    has_units = volume.serving and volume.serving.units
-    main, mount = (volume, found[0]) if has_units else (found[0], volume)
-    return (
-        f"it stays with {list_names((each.name for each in found), 3)}, because one may need the"
-        f" other: after `vastskyctl volume set {mount.name} --follow {main.name}` both move"
-    )

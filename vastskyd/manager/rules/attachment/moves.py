@@ -29,6 +29,7 @@ from vastskyd.manager.rules.attachment.head_failures import (
     is_starting,
     lacks_device,
 )
+from vastskyd.manager.rules.attachment.mounts import forget_companions, note_companions
 from vastskyd.manager.rules.attachment.move_advice import failure_hint
 from vastskyd.manager.rules.attachment.move_events import report_departure, report_stay
 from vastskyd.manager.rules.attachment.move_state import (
@@ -99,10 +100,11 @@ def fail_over(context: PlanningContext) -> None:
         away_s = context.node_status[attachment.head].unreachable_s(context.monotonic_s)
         is_dead = away_s > 0 and away_s >= _patience_s(context, attachment)
         if is_dead and (head := destination(context, volume, Vacancy.LOST)):
-            noted = update_history(context, volume, silence=_silence(context, attachment))
+            noted = note_companions(context, volume)
+            noted = update_history(context, noted, silence=_silence(context, attachment))
             attach_on(context, noted, head, f"unreachable for {format_duration(away_s)}")
         elif _must_leave(context, volume) and (head := destination(context, volume, Vacancy.LOST)):
-            attach_on(context, volume, head, "whose disk hangs")
+            attach_on(context, note_companions(context, volume), head, "whose disk hangs")
 
 
 def _is_led(context: PlanningContext, volume: Volume) -> bool:
@@ -151,7 +153,7 @@ def follow_moves(context: PlanningContext) -> None:
     recovering: set[VolumeId] = set()
     parked = context.pending.skipped()
     for each in with_main_volumes(context.records, context.volumes()):
-        volume = _record_arrival(context, each)
+        volume = forget_companions(context, _record_arrival(context, each))
         on = _wanted_attachment(volume)
         if on is None or not may_judge or leader_of(context.records, volume):
             continue
@@ -301,6 +303,7 @@ def _report_failure(
 
 
 def _redirect(context: PlanningContext, volume: Volume, head: NodeId, cause: VastskyError) -> None:
+    volume = note_companions(context, volume)
     if (on := volume.attachment) is None:
         return
     if head == volume.moved_from:
