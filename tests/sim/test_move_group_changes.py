@@ -1,9 +1,16 @@
-"""Tests the moves and problems of a group whose members are changing."""
+"""Tests the moves and problems of a group whose members are changing, or are apart."""
+
+import asyncio
+
+import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.fixtures.applications import until_served
-from tests.sim.fixtures.moves import FIRST, SOURCE, must, start, three_hosts
+from tests.sim.fixtures.applications import problem_of, until_served
+from tests.sim.fixtures.groups import start_group
+from tests.sim.fixtures.moves import FIRST, SOURCE, ctl, must, start, three_hosts
+from tests.sim.served import kernel_of
 from tests.sim.shapes import simulated
+from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import VolumeState
 
 
@@ -14,3 +21,36 @@ async def test_follower_that_is_being_created_delays_no_failover(cluster: SimClu
     cluster.world.power_cut(SOURCE)
     await until_served(cluster, FIRST, "v", within_s=30)
     assert cluster.state_of("new").state is VolumeState.CREATING
+
+
+@simulated(three_hosts)
+async def test_follower_that_another_head_keeps_is_reported(cluster: SimCluster) -> None:
+    await start_group(cluster)
+    await must(cluster, "volume detach v")
+    await must(cluster, f"volume attach raw {SOURCE}")
+    cluster.world.hosts[SOURCE].mount("raw")
+    cluster.world.kill_daemon(SOURCE, 25)
+    await asyncio.sleep(15)
+    expected = f"volume raw is still attached on {SOURCE}, where it is in use: mounted on /srv"
+    assert expected in (await ctl(cluster, f"volume attach v {FIRST}")).output
+    problem = await problem_of(cluster, "v")
+    assert expected in problem.message
+    assert "vastskyctl volume set raw --no-follow" in problem.hint
+    await must(cluster, "volume set raw --no-follow")
+    await until_served(cluster, FIRST, "v", within_s=20)
+
+
+@pytest.mark.parametrize(("main", "follower"), [("v", "raw"), ("raw", "v")])
+@simulated(three_hosts)
+async def test_volumes_form_no_group_while_one_moves(
+    cluster: SimCluster, main: str, follower: str
+) -> None:
+    await must(cluster, f"volume create v 8M --attach {SOURCE}")
+    await must(cluster, "volume serve v --mount --mkfs")
+    await must(cluster, f"volume create raw 8M --attach {FIRST}")
+    kernel_of(cluster, SOURCE).service_stop_s = 10
+    job = await cluster.start_job(requests.MoveVolume(volume="v", head=FIRST))
+    command = f"volume set {follower} --follow {main}"
+    assert f"volume v is moving to {FIRST}" in (await ctl(cluster, command)).output
+    await cluster.job(job)
+    await must(cluster, command)

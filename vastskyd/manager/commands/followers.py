@@ -27,6 +27,7 @@ def set_follow(context: PlanningContext, request: requests.SetFollow) -> None:
         context.records.update(volume, follows="")
     else:
         message = f"volume {volume.name} follows {main.name}"
+        _check_at_rest(volume, main)
         context.records.put(as_follower(context, volume, main))
         _warn_of_lost_failover(context, volume, main)
     context.event(Severity.INFO, "follow-set", volume.id, message)
@@ -59,6 +60,16 @@ def as_follower(context: PlanningContext, volume: Volume, main: Volume) -> Volum
     if wanted and not own:
         check_on_heads(context, follower, (wanted,))
     return follower
+
+
+def _check_at_rest(volume: Volume, main: Volume) -> None:
+    """A head may still refuse a move, which would leave the two on different heads."""
+    for each in (volume, main) if destination_of(volume) and destination_of(main) else ():
+        if each.attachment and (head := each.attachment.move_target):
+            raise ConflictError(
+                f"volume {each.name} is moving to {head}",
+                hint="repeat the command when the move has ended",
+            )
 
 
 def _warn_of_lost_failover(context: PlanningContext, volume: Volume, main: Volume) -> None:

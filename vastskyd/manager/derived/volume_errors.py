@@ -7,7 +7,11 @@ from msgspec.structs import replace
 
 from vastskyd.manager.derived.blocking_sectors import blocking_sectors
 from vastskyd.manager.derived.health import Health, Healths, volume_health
-from vastskyd.manager.rules.attachment.move_advice import failure_hint, follower_fault
+from vastskyd.manager.rules.attachment.move_advice import (
+    failure_hint,
+    follower_fault,
+    follower_hint,
+)
 from vastskyd.manager.rules.legs.bad_sectors import lost_hint, lost_note
 from vastskyd.manager.rules.legs.scrub import undecided
 from vastskyd.manager.rules.pools.unreadable_clones import copy_error
@@ -45,18 +49,24 @@ def volume_errors(context: PlanningContext, volume: Volume) -> Iterator[Problem]
 
 
 def _service_errors(context: PlanningContext, volume: Volume) -> Iterator[Problem]:
-    """The errors of a group have one cause, so that they share their notifications."""
     if volume.attachment is None:
         return
     if failure := follower_fault(context, volume):
+        hints = [failure_hint(context, volume), follower_hint(context, volume)]
         message = f"volume {volume.name} does not run on {volume.attachment.head}: {failure}"
     elif failure := mount_problem(context, volume):
+        hints = [failure_hint(context, volume)]
         message = f"volume {volume.name} is not served on {volume.attachment.head}: {failure}"
     else:
         return
+    error = _error(volume, ProblemKind.SERVICE_FAILED, message, "; ".join(filter(None, hints)))
+    yield with_group_cause(context, volume, error)
+
+
+def with_group_cause(context: PlanningContext, volume: Volume, problem: Problem) -> Problem:
+    """The members of a group fail together, so they share their notifications."""
     main, *followers = members_of(context.records, volume)
-    error = _error(volume, ProblemKind.SERVICE_FAILED, message, failure_hint(context, volume))
-    yield replace(error, cause=main.id) if followers else error
+    return replace(problem, cause=main.id) if followers else problem
 
 
 def assess(context: PlanningContext, volume: Volume) -> tuple[Health, str, tuple[Problem, ...]]:

@@ -9,7 +9,7 @@ from vastskyd.manager.state.caches import wants_cache
 from vastskyd.manager.state.clones import has_clones
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import first_report_left_s
-from vastskyd.manager.state.groups.heads import is_apart
+from vastskyd.manager.state.groups.heads import awaited_follower, is_apart
 from vastskyd.manager.state.node_status import is_in_full_use
 from vastskyd.manager.state.pools import is_settled
 from vastskyd.manager.state.space.disk_classes import is_outside_class
@@ -185,6 +185,8 @@ class RestJudge:
         if volume.serving and volume.serving.digest() != attachment.history.working_settings:
             return False
         silence = recent_silence(self._context, attachment)
+        if awaited_follower(self._context.records, volume):
+            return False
         history = attachment.history
         if history.has_failures or history.companions or (silence and silence.false_alarms):
             return False

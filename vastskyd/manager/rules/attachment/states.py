@@ -19,6 +19,7 @@ from vastskyd.manager.rules.attachment.fencing import (
     missing_quorum,
 )
 from vastskyd.manager.rules.attachment.forced_attaches import note_unfenced, tainted_legs
+from vastskyd.manager.rules.attachment.move_advice import follower_hint, kept_elsewhere
 from vastskyd.manager.rules.attachment.move_state import keeps_head
 from vastskyd.manager.rules.legs.scrub import is_scrub_due
 from vastskyd.manager.state.absences import is_restarting, stopped_nodes
@@ -61,6 +62,7 @@ from vastskyd.model.cluster.records import (
     Volume,
 )
 from vastskyd.model.errors import (
+    BusyError,
     ConflictError,
     DamagedError,
     DeniedError,
@@ -420,14 +422,22 @@ def _end_attach(context: PlanningContext, volume: Volume, job: Job) -> None:
         return
     own, status = follower.attachment or on, volume_status(context, follower)
     if _has_waited_too_long(context, job, own, status):
-        why = missing_quorum(context, follower, own) if own.state is AttachmentState.FENCING else ""
-        why = why or _assembly_obstacle(context, follower, status)
-        message = f"volume {volume.name} was not attached: volume {follower.name}: {why}"
-        error = volume_error(follower, own, status, message)
-        error.hint = lost_legs_hint(context, follower, own) or error.hint
-        context.fail_job(job, error)
+        context.fail_job(job, _follower_error(context, volume, follower, own))
         if not keeps_head(volume):
             begin_detach(context, volume, on)
+
+
+def _follower_error(
+    context: PlanningContext, volume: Volume, follower: Volume, own: Attachment
+) -> VastskyError:
+    prefix, status = f"volume {volume.name} was not attached", volume_status(context, follower)
+    if why := kept_elsewhere(volume, follower):
+        return BusyError(f"{prefix}: {why}", hint=follower_hint(context, volume))
+    why = missing_quorum(context, follower, own) if own.state is AttachmentState.FENCING else ""
+    why = why or _assembly_obstacle(context, follower, status)
+    error = volume_error(follower, own, status, f"{prefix}: volume {follower.name}: {why}")
+    error.hint = lost_legs_hint(context, follower, own) or error.hint
+    return error
 
 
 def _announce(context: PlanningContext, volume: Volume, attachment: Attachment) -> None:
