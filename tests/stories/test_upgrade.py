@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.stories.site_fixtures import MOUNT, story
+from vastskyd.kernel import subprocesses
 
 GUIDE = Path(__file__).resolve().parents[2] / "docs/guide/upgrading.md"
 OLD_DROP_IN = f"[Service]\nReadWritePaths={MOUNT}"
@@ -67,3 +68,34 @@ async def test_a_socket_that_the_older_drop_in_would_not_start_is_not_stopped(si
     site.n1.sh("cd /run/vastsky/served/*; rm owners.py; sed -i '/^    want_sockets$/d' steps")
     await site.run("volume serve db --mount --unit db.service")
     assert site.n1.shown("db.socket") == "active"
+
+
+@pytest.mark.long
+@story
+async def test_a_unit_with_the_older_drop_in_is_bound_to_a_new_follower(site, monkeypatch):
+    # `systemd-run --wait` needs a message bus, which these heads lack.
+    words = (each.replace("--wait", "--service-type=oneshot") for each in subprocesses.BY_SYSTEMD)
+    monkeypatch.setattr(subprocesses, "BY_SYSTEMD", tuple(words))
+    wal = "/srv/vastsky/wal"
+    stop = f"ExecStop=-sh -c 'echo stop >>{wal}/log'"
+    site.install("db.service", f"[Service]\nProtectSystem=strict\nExecStart=sleep infinity\n{stop}")
+    await site.serve("--unit db.service")
+    site.n1.sh("cd /run/vastsky/served/*; rm owners.py; sed -i 's/${FOLLOWERS:-}//' steps")
+    await site.run("volume create wal 64M --follow db")
+    await site.run("volume serve wal --mount --mkfs")
+    mount = f"vastsky-mount@{(await site.volume('wal')).id}.service"
+
+    def is_bound():
+        return mount in site.n1.shown("db.service", "BindsTo")
+
+    await site.until("bound", 30, is_bound)
+    assert mount in site.n1.shown("db.service", "After")
+    await site.run("volume serve wal --mount --mount-options noatime")
+    await site.reaches("serving", "n1")
+    assert site.n1.sh(f"cat {wal}/log") == "stop"
+    await site.run("volume set wal --no-follow")
+    await site.until("unbound", 30, lambda: not is_bound())
+    await site.run("volume set wal --follow db")
+    await site.until("bound again", 30, is_bound)
+    await site.run("volume detach db")
+    assert not site.n1.succeeds("test -e /run/systemd/system/db.service.d")

@@ -63,6 +63,12 @@ class SettingsDirectory:
         except OSError as error:
             raise DeviceError(f"cannot write to {self.path}: {error.strerror}") from error
 
+    def save_file(self, name: str, text: str) -> None:
+        try:
+            self._replace(name, text.encode())
+        except OSError as error:
+            raise DeviceError(f"cannot write to {self.path}: {error.strerror}") from error
+
     def _publish(self, name: str, content: bytes) -> None:
         """Writes a file of smbd's /etc, which it also reads with its users' permissions."""
         (self.path / "etc").mkdir(exist_ok=True)

@@ -31,6 +31,7 @@ from vastskyd.transports.served import (
     mount_points,
     neighbours,
     objects,
+    older_drop_ins,
     plan,
     progress,
     skipped_units,
@@ -410,6 +411,7 @@ class ServedVolumes:
             await job("start", plan.foundations(volume))
         if old is not None and (not old.complete or plan.needs_reload(old.volume, volume)):
             await job("reload", mount)  # for mount options and drop-ins
+            await older_drop_ins.bind(volume, directory, self.systemd)
             states = await self.systemd.states(plan.file_servers(volume))
             try:
                 await job("reload", [name for name, state in states.items() if state.running])
@@ -524,6 +526,7 @@ class ServedVolumes:
         applied = directory.applied()
         if applied is not None and applied.volume.serving.mount is not None:
             await self._stop_mounted(applied, directory)
+            await older_drop_ins.unbind(volume, directory, self.systemd)
         else:
             if applied is None and volume.serving.address:
                 self._adopt_address(volume, directory)
