@@ -8,10 +8,16 @@ from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.applications import problem_of, until_served
 from tests.sim.fixtures.groups import start_group
 from tests.sim.fixtures.moves import FIRST, SOURCE, ctl, must, start, three_hosts
-from tests.sim.served import kernel_of
+from tests.sim.served import kernel_of, steps_on
 from tests.sim.shapes import simulated
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import VolumeState
+
+
+async def add_damaged_follower(cluster: SimCluster, name: str) -> None:
+    await must(cluster, f"volume create {name} 8M --follow v")
+    kernel_of(cluster, SOURCE).needs_fsck.add(cluster.state_of(name).id)
+    assert (await ctl(cluster, f"volume serve {name} --mount")).code
 
 
 @simulated(three_hosts)
@@ -54,3 +60,18 @@ async def test_volumes_form_no_group_while_one_moves(
     assert f"volume v is moving to {FIRST}" in (await ctl(cluster, command)).output
     await cluster.job(job)
     await must(cluster, command)
+
+
+@simulated(three_hosts)
+async def test_status_names_the_new_follower_that_a_unit_waits_for(cluster: SimCluster) -> None:
+    await start(cluster, "service")
+    await add_damaged_follower(cluster, "wal")
+    await asyncio.sleep(10)
+    steps_on(cluster, SOURCE).running = False
+    await asyncio.sleep(10)
+    problem = await problem_of(cluster, "v")
+    assert f"volume v does not run on {SOURCE}: volume wal: " in problem.message
+    assert "its units wait for wal" in problem.hint
+    assert "vastskyctl volume set wal --no-follow" in problem.hint
+    await must(cluster, "volume set wal --no-follow")
+    await until_served(cluster, SOURCE, "v", within_s=10)

@@ -314,7 +314,7 @@ def _needs_attention(serving: Serving, report: ServiceReport | None) -> bool:
     mount = serving.mount
     if report is not None and (report.slow_start or (report.restarts and report.restarts.count)):
         return True
-    if report is not None and report.address_warning:
+    if report is not None and (report.address_warning or (serving.units and not report.ready)):
         return True
     if mount is None:
         return report is not None and bool(report.problem)
