@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.fixtures.applications import problem_of, until_served
+from tests.sim.fixtures.applications import problem_of, serving_head, until_served
 from tests.sim.fixtures.groups import start_group
 from tests.sim.fixtures.moves import FIRST, SOURCE, ctl, must, start, three_hosts
 from tests.sim.served import kernel_of, steps_on
@@ -75,3 +75,15 @@ async def test_status_names_the_new_follower_that_a_unit_waits_for(cluster: SimC
     assert "vastskyctl volume set wal --no-follow" in problem.hint
     await must(cluster, "volume set wal --no-follow")
     await until_served(cluster, SOURCE, "v", within_s=10)
+
+
+@simulated(three_hosts)
+async def test_follower_is_released_while_another_is_not_ready(cluster: SimCluster) -> None:
+    await start_group(cluster)
+    await add_damaged_follower(cluster, "new")
+    for name in ("wal", "raw"):
+        await must(cluster, f"volume set {name} --no-follow")
+        await asyncio.sleep(1)
+        await must(cluster, f"volume detach {name}")
+    await asyncio.sleep(10)
+    assert serving_head(cluster, "v") == SOURCE

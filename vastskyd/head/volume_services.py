@@ -366,9 +366,22 @@ class VolumeServices:
         self._has_awaited = bool(self._goal.awaited)
         if not (goal.awaited or self._has_awaited):
             await self._keep_serving(wanted)
-        elif not (self._applied and self._applied.differs_only_in_followers(wanted)):
-            return
+        else:
+            await self._release_followers(wanted)
+            if not (self._applied and self._applied.differs_only_in_followers(wanted)):
+                return
         self._applied_digest = goal.settings
+
+    async def _release_followers(self, wanted: ServedVolume) -> None:
+        """Unbinds running units from the volumes that no longer follow, while another follower is
+        awaited. For units that have stopped, `serve` would be a start."""
+        if (present := self._present) is None:
+            return
+        kept = tuple(each for each in present.followers if wanted.has_follower(each.volume))
+        if kept != present.followers:
+            await self._poll()
+            if self._status.ready:
+                await self._keep_serving(msgspec.structs.replace(present, followers=kept))
 
     async def _find_present(self) -> None:
         served = await self._target.served()
