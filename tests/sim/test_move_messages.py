@@ -40,6 +40,13 @@ async def move_warnings(cluster: SimCluster) -> list[str]:
     return [each.message for each in events if each.kind == "move-failed"]
 
 
+async def deliver(cluster: SimCluster, mailbox: Mailbox) -> None:
+    while True:
+        events, status = await cluster.ask(WARNINGS), await cluster.status()
+        mailbox.deliver(events, status, cluster.world.now_s())
+        await asyncio.sleep(POLL_S)
+
+
 def break_volume(cluster: SimCluster, name: str, *heads: str) -> None:
     for head in heads:
         kernel_of(cluster, head).unservable.add(cluster.state_of(name).id)
@@ -70,14 +77,7 @@ async def test_blocked_move_is_explained_once(cluster: SimCluster, fault: str) -
 async def test_broken_service_is_one_incident(cluster: SimCluster, name: str) -> None:
     await (start(cluster, "service") if name == "v" else start_group(cluster))
     mailbox = Mailbox()
-
-    async def deliver() -> None:
-        while True:
-            events, status = await cluster.ask(WARNINGS), await cluster.status()
-            mailbox.deliver(events, status, cluster.world.now_s())
-            await asyncio.sleep(POLL_S)
-
-    notifier = cluster.spawn(deliver())
+    notifier = cluster.spawn(deliver(cluster, mailbox))
     break_volume(cluster, name, *HEADS)
     for pause_s in (0, RETRY_PAUSES_S[0]):
         await skip(cluster, pause_s)
@@ -88,6 +88,31 @@ async def test_broken_service_is_one_incident(cluster: SimCluster, name: str) ->
     notifier.cancel()
     kinds = sorted(each.kind for each in mailbox.received)
     assert kinds == ["move-failed", "move-failed", "service-failed", "service-failed-resolved"]
+
+
+@pytest.mark.long
+@simulated(three_hosts)
+async def test_group_without_arrays_is_one_incident(cluster: SimCluster) -> None:
+    await start_group(cluster)
+    for number in range(5):
+        await must(cluster, f"volume create f{number} 8M --follow v")
+    await asyncio.sleep(20)
+    mailbox = Mailbox()
+    notifier = cluster.spawn(deliver(cluster, mailbox))
+    await asyncio.sleep(15)
+    await must(cluster, "volume failover v")
+    await asyncio.sleep(100)
+    mailbox.received.clear()
+    for head in HEADS:
+        cluster.world.plan[head, "md.assemble"] = Fault(FaultKind.FAIL)
+    await ctl(cluster, f"volume move v {SOURCE}")
+    await asyncio.sleep(300)
+    cluster.world.plan.clear()
+    await asyncio.sleep(200)
+    notifier.cancel()
+    kinds = [each.kind for each in mailbox.received]
+    assert len(kinds) <= 5, kinds
+    assert kinds.count("volume-unavailable") == kinds.count("volume-unavailable-resolved") == 1
 
 
 @pytest.mark.long

@@ -25,7 +25,7 @@ from vastskyd.manager.derived.service_problems import service_problems
 from vastskyd.manager.derived.space import Spaces, lack_of_reserve, lack_of_space
 from vastskyd.manager.derived.stalls import stalled_jobs, unscrubbed_volumes, unstable_legs
 from vastskyd.manager.derived.standby_heads import unready_heads
-from vastskyd.manager.derived.volume_errors import volume_errors
+from vastskyd.manager.derived.volume_errors import volume_errors, with_group_cause
 from vastskyd.manager.rules.attachment.move_advice import failure_hint
 from vastskyd.manager.rules.attachment.move_state import overloaded_heads
 from vastskyd.manager.rules.hosts.ages import copies_on, describe_copy
@@ -531,7 +531,8 @@ def volume_problems(
             hint = f"{start}, or run `vastskyctl volume failover {name} HEAD`"
         else:
             hint = failure_hint(context, volume) if health is Health.UNAVAILABLE else ""
-        yield problem(_HEALTH_KINDS[health], "the state of " * is_unknown + message, hint)
+        found = problem(_HEALTH_KINDS[health], "the state of " * is_unknown + message, hint)
+        yield with_group_cause(context, volume, found) if health is Health.UNAVAILABLE else found
 
 
 def _legs_on_one_host(context: PlanningContext, volume: Volume) -> list[str]:
