@@ -26,7 +26,8 @@ from vastskyd.manager.state.cluster_state import ClusterState, Transaction, load
 from vastskyd.manager.state.node_status import NodeStatuses
 from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.cluster.jobs import JobKind
-from vastskyd.model.cluster.records import HEAD_HAS_VOLUME, AttachmentState, LegState
+from vastskyd.model.cluster.records import AttachmentState, LegState
+from vastskyd.model.cluster.transitions import HEAD_HAS_VOLUME
 from vastskyd.model.errors import DamagedError
 from vastskyd.model.ids import DiskId, NodeId
 from vastskyd.model.state.desired_state import ExtentPresence

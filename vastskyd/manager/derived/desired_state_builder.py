@@ -29,7 +29,8 @@ from vastskyd.manager.state.pending_volumes import Unsent
 from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.cluster.identity import ManagerHost
 from vastskyd.model.cluster.maintenance import is_maintained, joint_stage
-from vastskyd.model.cluster.records import HEAD_HAS_VOLUME, Node
+from vastskyd.model.cluster.records import Node
+from vastskyd.model.cluster.transitions import HEAD_HAS_VOLUME
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
 from vastskyd.model.protocol.peer_requests import ApplyDesiredState, PatchDesiredState
 from vastskyd.model.state.backup_state import BackupsDesiredState

@@ -6,7 +6,8 @@ from vastskyd.manager.rules.attachment.forced_attaches import withheld_volumes
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.kept_legs import kept_extents
 from vastskyd.model.cluster.disks import Disk, Extent
-from vastskyd.model.cluster.records import HEAD_HAS_VOLUME, Segment, Volume
+from vastskyd.model.cluster.records import Segment, Volume
+from vastskyd.model.cluster.transitions import HEAD_HAS_VOLUME
 from vastskyd.model.ids import NodeId
 from vastskyd.model.state.desired_state import ExtentSource, ReadGrant
 

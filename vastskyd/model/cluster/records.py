@@ -346,10 +346,6 @@ class AttachmentState(StrEnum):
     UNFENCED = "unfenced"  # detached by force; the last head may still be writing
 
 
-HEAD_HAS_VOLUME = (AttachmentState.ATTACHING, AttachmentState.ATTACHED, AttachmentState.DETACHING)
-"""The states in which the head's desired state includes the volume."""
-
-
 class Attachment(SparseRecord):
     ADDED: ClassVar[Mapping[str, int]] = {"boot_id": 2, "origin": 5, "due_s": 6, "history": 7}
 

@@ -7,6 +7,9 @@ from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.cluster.records import AttachmentState, LegState
 from vastskyd.model.errors import FailedError
 
+HEAD_HAS_VOLUME = (AttachmentState.ATTACHING, AttachmentState.ATTACHED, AttachmentState.DETACHING)
+"""The states in which the head's desired state includes the volume."""
+
 _TABLES: dict[type[StrEnum], dict[StrEnum, frozenset[StrEnum]]] = {
     DiskState: {
         DiskState.ENROLLING: frozenset({DiskState.ONLINE}),

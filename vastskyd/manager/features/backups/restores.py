@@ -33,12 +33,12 @@ from vastskyd.model.cluster.layouts import BASIC_LAYOUTS, LAYOUTS
 from vastskyd.model.cluster.pools import Pool
 from vastskyd.model.cluster.records import (
     DEFAULT_LAYOUT,
-    HEAD_HAS_VOLUME,
     AttachmentState,
     Layout,
     Severity,
     Volume,
 )
+from vastskyd.model.cluster.transitions import HEAD_HAS_VOLUME
 from vastskyd.model.cluster.volume_settings import BACKED_UP, values_of
 from vastskyd.model.errors import (
     ConflictError,

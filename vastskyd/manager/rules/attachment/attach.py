@@ -13,13 +13,13 @@ from vastskyd.manager.state.services import service_report
 from vastskyd.manager.state.uses import after_fencing, staying_users
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import (
-    HEAD_HAS_VOLUME,
     Attachment,
     AttachmentState,
     Severity,
     Transport,
     Volume,
 )
+from vastskyd.model.cluster.transitions import HEAD_HAS_VOLUME
 from vastskyd.model.device_names import LONG_EXPORT_KEY_DIGITS
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId

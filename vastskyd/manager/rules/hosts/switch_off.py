@@ -42,13 +42,13 @@ from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.maintenance import Maintenance
 from vastskyd.model.cluster.records import (
-    HEAD_HAS_VOLUME,
     Leg,
     LegState,
     Node,
     Segment,
     Volume,
 )
+from vastskyd.model.cluster.transitions import HEAD_HAS_VOLUME
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
 from vastskyd.model.state.quorum import spare_legs, write_quorum
 from vastskyd.model.state.reported_state import LegCondition

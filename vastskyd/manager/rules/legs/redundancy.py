@@ -29,7 +29,8 @@ from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.maintenance import joint_stage
 from vastskyd.model.cluster.parity import is_journal
-from vastskyd.model.cluster.records import HEAD_HAS_VOLUME, Leg, LegState, Segment, Severity, Volume
+from vastskyd.model.cluster.records import Leg, LegState, Segment, Severity, Volume
+from vastskyd.model.cluster.transitions import HEAD_HAS_VOLUME
 from vastskyd.model.errors import ConflictError, DeviceError
 from vastskyd.model.ids import DiskId, ExtentId, NodeId
 from vastskyd.model.segment_layout import leg_data_length
