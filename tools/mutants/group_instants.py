@@ -85,4 +85,11 @@ MUTANTS = (
         ("found + await _followers(cluster, request)", "found"),
         "tests/dbus/test_polkit.py::test_each_member_of_a_group_needs_the_permission",
     ),
+    mutant(
+        "instant-replaces-other-follower",
+        "a follower is replaced with the data of another volume",
+        f"{_FEATURE}/replacement.py",
+        ("if source is None:", "if True:"),
+        "tests/sim/test_group_replacement.py::test_followers_are_paired_by_identity",
+    ),
 )

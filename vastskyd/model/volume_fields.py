@@ -100,6 +100,7 @@ VOLUME_FIELDS: Final = {
     "amended": VolumeField(5, Kept.NEVER),
     "remount": VolumeField(8, Kept.NEVER),
     "follows": VolumeField(8, Kept.ALWAYS, stored=True),
+    "copy_of": VolumeField(8, Kept.COMPACTED, stored=True),
     "followed_by": VolumeField(8, Kept.ALWAYS, stored=True),
     "missing_followers": VolumeField(8, Kept.ALWAYS),
 }

@@ -517,6 +517,8 @@ class Volume(SparseRecord):
     remount: Remount | None = None
     follows: VolumeId = VolumeId("")
     """The identity of its main volume (manager/state/groups/members.py)."""
+    copy_of: VolumeId = VolumeId("")
+    """The identity of the group's member that it was restored from, and is meant to replace."""
     followed_by: tuple[VolumeId, ...] = ()
     """The identities of its followers, so that a recovery notices a missing one."""
     missing_followers: tuple[VolumeId, ...] = ()

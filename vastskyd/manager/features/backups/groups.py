@@ -8,10 +8,12 @@ from collections.abc import Sequence
 
 from vastskyd.manager.features.backups.state import origins, plan_of
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.groups.members import main_of
+from vastskyd.manager.state.groups.members import followers_of, main_of
+from vastskyd.manager.state.identities import owner_of
 from vastskyd.manager.state.space.shortage import join_names
-from vastskyd.model.cluster.backups import BackupPlan, BackupTask
+from vastskyd.model.cluster.backups import BackupPlan, BackupTask, Origin
 from vastskyd.model.cluster.records import Volume
+from vastskyd.model.ids import VolumeId
 
 
 def led_tasks(context: PlanningContext, task: BackupTask) -> list[BackupTask]:
@@ -42,6 +44,15 @@ def standby_followers(context: PlanningContext, volume: Volume) -> list[Volume]:
         return []
     found = (each for each, origin in origins(context) if origin.follows == volume.id)
     return sorted(found, key=lambda each: each.name)
+
+
+def copied_member(context: PlanningContext, origin: Origin | None) -> VolumeId:
+    """Returns `Volume.copy_of` for a volume that is released from its origin."""
+    if origin is None or origin.alone:
+        return VolumeId("")
+    original = owner_of(context.records, origin.volume_id)
+    is_member = origin.follows or (original and followers_of(context.records, original))
+    return VolumeId(origin.volume_id if is_member else "")
 
 
 def followers_note(names: Sequence[str]) -> str:

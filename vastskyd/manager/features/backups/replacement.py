@@ -11,7 +11,7 @@ from vastskyd.manager.rules.legs.bad_sectors import lost_note
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.groups.combinations import leave_command, main_name
 from vastskyd.manager.state.groups.members import followers_of, members_of
-from vastskyd.manager.state.identities import inherited_plans
+from vastskyd.manager.state.identities import inherited_plans, owner_of
 from vastskyd.manager.state.new_ids import new_volume_id
 from vastskyd.manager.state.pools import is_thin
 from vastskyd.manager.state.space.geometry import full_copies
@@ -30,7 +30,8 @@ def replace_volume(context: PlanningContext, request: ReplaceVolume) -> None:
     records = context.records
     old, new = map(records.volume, request.named_volumes())
     followers = followers_of(records, new) if old.id != new.id else []
-    pairs = _pair_followers(context, old, new, followers) if followers else []
+    is_whole = bool(followers) or new.copy_of == old.repository
+    pairs = _pair_followers(context, old, new, followers) if is_whole else []
     for each in pairs:
         part = ReplaceVolume(volume=each[0].id, replacement=each[1].id)
         for extension in context.extensions:
@@ -42,31 +43,49 @@ def replace_volume(context: PlanningContext, request: ReplaceVolume) -> None:
     for follower in followers:
         if records.volumes[follower.id].follows == new.repository:  # it had no counterpart
             records.put(as_follower(context, replace(follower, follows=""), heir))
+            context.warn_always(
+                f"volume {follower.name} replaces no volume, and follows {heir.name} under its own"
+                " name; check that the application uses it"
+            )
 
 
 def _pair_followers(
     context: PlanningContext, old: Volume, new: Volume, followers: list[Volume]
 ) -> list[tuple[Volume, Volume]]:
-    """Returns each follower of the old volume with its replacement, which is named as by a restore
-    unless there is no choice."""
-    if old.follows:
+    """Returns each follower of the old volume with its replacement: the one that was restored from
+    it, or else the one that is named as by a restore."""
+    if old.follows and followers:
         raise ConflictError(
             f"volume {new.name} is followed by {list_names(each.name for each in followers)}, and"
             " cannot replace a follower",
             hint=f"replace the main volume instead, or run {leave_command(followers[0])}",
         )
     originals = followers_of(context.records, old)
-    if len(originals) == len(followers) == 1:
-        return [(originals[0], followers[0])]
-    by_name = {each.name.removeprefix(f"{new.name}-"): each for each in followers}
+    by_name, by_identity = {}, dict[str, Volume]()
+    for each in followers:
+        source = owner_of(context.records, each.copy_of) if each.copy_of else None
+        if source is None:
+            by_name[each.name.removeprefix(f"{new.name}-")] = each
+        elif source.follows != old.repository:
+            raise ConflictError(
+                f"volume {each.name} has the data of {source.name}, which does not follow"
+                f" {old.name}",
+                hint=f"to replace it too: `vastskyctl volume set {source.name} --follow"
+                f" {old.name}`; to keep its data, which is of another time: {leave_command(each)}",
+            )
+        else:
+            by_identity[source.id] = each
+    pairs = []
     for each in originals:
-        if each.name not in by_name:
+        if (found := by_identity.get(each.id) or by_name.get(each.name)) is None:
             raise ConflictError(
                 f"volume {each.name} follows {old.name}, but {new.name} has no follower"
                 f" {new.name}-{each.name} to replace it",
-                hint=f"give its replacement that name, or run {leave_command(each)}",
+                hint="give its replacement that name and --follow; to keep its data, which is of"
+                f" another time: {leave_command(each)}",
             )
-    return [(each, by_name[each.name]) for each in originals]
+        pairs.append((each, found))
+    return pairs
 
 
 def _replace(context: PlanningContext, old: Volume, new: Volume) -> Volume:
@@ -79,7 +98,7 @@ def _replace(context: PlanningContext, old: Volume, new: Volume) -> Volume:
         extension.on_deleted(context, new)  # its own backups remain under its former identity
     stopped = replace(old, name=name, serving=None, schedule=None, backups=(), follows="")
     context.records.update(stopped, identity=new_volume_id(context), missing_followers=())
-    context.records.put(heir)
+    heir = context.records.update(heir, copy_of="")
     if new.lost_ranges:
         context.warn_always(lost_note(replace(new, name=old.name)))
     context.warnings.extend(_losses(old, new))

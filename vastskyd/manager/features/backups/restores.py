@@ -9,6 +9,7 @@ from collections.abc import Sequence
 import msgspec
 
 from vastskyd.manager.features.backups.groups import (
+    copied_member,
     group_tasks,
 )
 from vastskyd.manager.features.backups.standby_groups import settle_followers
@@ -277,6 +278,8 @@ def _release(context: PlanningContext, task: BackupTask, of_followers: str = "")
     if origin and volume.origin:
         every_s, now_s = volume.origin.every_s, context.wall_s
         origin = msgspec.structs.replace(origin, every_s=every_s, checked_s=now_s, error="")
+    if origin is None:
+        volume = msgspec.structs.replace(volume, copy_of=copied_member(context, volume.origin))
     volume = context.records.update(volume, restoring=False, origin=origin, follows=follows)
     context.records.delete(task)
     if origin is None:

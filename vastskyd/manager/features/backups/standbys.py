@@ -7,7 +7,12 @@ So the record of the pool always names one complete backup, however an update en
 import msgspec
 
 from vastskyd.manager.commands.snapshots import check_steps
-from vastskyd.manager.features.backups.groups import followers_note, standby_followers, standby_main
+from vastskyd.manager.features.backups.groups import (
+    copied_member,
+    followers_note,
+    standby_followers,
+    standby_main,
+)
 from vastskyd.manager.features.backups.state import find_target, start_task, update_of
 from vastskyd.manager.rules.pools.growth import begin_growth
 from vastskyd.manager.rules.pools.thin_pools import with_step
@@ -161,9 +166,10 @@ def follow_promotion(context: PlanningContext, job: Job) -> None:
             f"volume {volume.name} is not promoted, because it {_contents(origin)}{differences}",
             hint=f"update it: `vastskyctl backup update {volume.name}`; or use --force",
         )
-    context.records.update(volume, origin=None)
+    context.records.update(volume, origin=None, copy_of=copied_member(context, origin))
     for each in followers:
-        context.records.update(each, origin=None, follows=volume.repository)
+        copy_of = copied_member(context, each.origin)
+        context.records.update(each, origin=None, follows=volume.repository, copy_of=copy_of)
     context.new_volumes.extend(each.id for each in (volume, *followers))
     names = followers_note([each.name for each in followers])
     message = f"volume {volume.name} is promoted{names}, and {_contents(origin)}{differences}"
