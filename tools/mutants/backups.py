@@ -83,7 +83,10 @@ MUTANTS = (
         "backup-of-replaced-volume-expires",
         "the schedule of a replaced volume deletes its successor's only backups",
         _TASKS,
-        ("if unprotected_successor(context, volume, plan):", "if False:"),
+        (
+            "if unprotected_successor(context, member, own):",
+            "if False:",
+        ),
         f"{_COVERAGE}::test_replaced_volume_keeps_its_backups[backup]",
     ),
     mutant(

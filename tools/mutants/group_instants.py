@@ -92,4 +92,11 @@ MUTANTS = (
         ("if source is None:", "if True:"),
         "tests/sim/test_group_replacement.py::test_followers_are_paired_by_identity",
     ),
+    mutant(
+        "instant-expires-replaced-follower",
+        "the backups of a follower expire although a volume without any has taken its name",
+        f"{_FEATURE}/tasks.py",
+        ("in with_followers(context.records, volume):", "in [volume]:"),
+        "tests/sim/test_group_retention.py::test_nothing_expires_for_an_unprotected_successor",
+    ),
 )

@@ -2,6 +2,7 @@
 
 import os
 import re
+from collections.abc import Mapping
 from typing import Any
 
 import click
@@ -13,7 +14,7 @@ from vastskyd.cli.commands.backup.arguments import (
     to_option,
     volumes_argument,
 )
-from vastskyd.cli.commands.volume.arguments import ask_volume
+from vastskyd.cli.commands.volume.arguments import ask_volume, followers_among
 from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import print_accepted, send_settings
 from vastskyd.cli.options import DURATION, F, RequestOptions, change_options, option
@@ -98,7 +99,7 @@ def schedule(
         }
         if not off and given.get("every_s") != 0:
             changes = {name: _with_settings(client, each, given) for name, each in changes.items()}
-        send_settings(client, options.apply_each(changes))
+        _send(client, options.apply_each(changes), dry_run=options.dry_run)
         if options.dry_run:
             print_accepted()
             return
@@ -108,6 +109,17 @@ def schedule(
         return
     for view, request in zip(found, changes.values(), strict=True):
         _report(view, request)
+
+
+def _send(
+    client: Client, changes: Mapping[str, requests.SetBackupSchedule], *, dry_run: bool
+) -> None:
+    """A follower accepts `--off` only after its main volume, so it cannot be validated before."""
+    ending = tuple(name for name, each in changes.items() if not each.every_s)
+    later = followers_among(client, ending)
+    send_settings(client, {name: each for name, each in changes.items() if name not in later})
+    if not dry_run:
+        send_settings(client, {name: changes[name] for name in later})
 
 
 def _with_settings(

@@ -8,7 +8,7 @@ import click
 
 from vastskyd.cli.commands.volume.arguments import ask_volume, name_argument
 from vastskyd.cli.completion import volume_names
-from vastskyd.cli.connect import connect
+from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import change_now
 from vastskyd.cli.notices import note
 from vastskyd.cli.options import RequestOptions, change_options, not_empty
@@ -45,13 +45,22 @@ def rename(name: str, new: str, options: RequestOptions) -> None:
         text = f"renamed volume {name} to {new}"
         change_now(client, request, options, text, view=lambda: ask_volume(client, new))
         with suppress(VastskyError):  # the volume is renamed all the same
-            if not options.dry_run and any(b.every_s for b in ask_volume(client, new).backups):
+            if not options.dry_run and (owners := _schedule_owners(client, new)):
                 say(
                     f"its backup schedule follows it, and also expires the backups {name}@TIME; to"
-                    f" keep them: `vastskyctl backup schedule {new} --off`", err=True,
+                    f" keep them: `vastskyctl backup schedule {' '.join(owners)} --off`", err=True,
                 )  # fmt: skip
     if was_here and not options.dry_run:
         _wait_for_device(new)
+
+
+def _schedule_owners(client: Client, name: str) -> list[str]:
+    """Returns the volumes whose backup schedules cover this one: itself, or its main volume."""
+    view = ask_volume(client, name)
+    targets = {each.target for each in view.backups if each.every_s}
+    of_main = ask_volume(client, view.follows).backups if targets and view.follows else ()
+    covered = targets & {each.target for each in of_main if each.every_s}
+    return [each for each, own in ((view.follows, covered), (name, targets - covered)) if own]
 
 
 def _wait_for_device(name: str) -> None:

@@ -49,6 +49,7 @@ from vastskyd.manager.features.backups.times import (
     weekday_of,
 )
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.groups.combinations import main_name
 from vastskyd.manager.state.groups.instants import with_followers
 from vastskyd.manager.state.groups.members import followers_of, main_of
 from vastskyd.manager.state.new_ids import new_volume_id
@@ -80,7 +81,7 @@ from vastskyd.model.errors import (
     InvalidError,
     UnreachableError,
 )
-from vastskyd.model.ids import NodeId, volume_name
+from vastskyd.model.ids import NodeId, VolumeId, volume_name
 from vastskyd.model.times import format_duration
 
 TARGETS_MAX = 64
@@ -255,10 +256,12 @@ def set_schedule(context: PlanningContext, request: requests.SetBackupSchedule) 
             old if _times(old) == _times(schedule) else schedule,
             keep=schedule.keep,
             full_every_s=request.full_every_s or old.full_every_s,
-            namesakes=tuple(each.id for each in namesakes(context, volume, plan)),
+            namesakes=_group_namesakes(context, volume, target),
         )
         plan = msgspec.structs.replace(plan, schedule=schedule)
         what = f"backed up every {format_duration(schedule.every_s)}"
+    elif main_plan(context, volume, target):
+        plan, what = _without_own_schedule(context, volume, target), "backed up only with its group"
     if plan != (before := plan_of(volume, target) or BackupPlan(target=target)):
         if schedule is None:
             retain(context, volume.repository, before)
@@ -266,6 +269,25 @@ def set_schedule(context: PlanningContext, request: requests.SetBackupSchedule) 
         message = f"volume {volume.name} is {what} to {target}"
         context.event(Severity.INFO, "backup-schedule-set", volume.id, message)
     _schedule_group(context, volume, target, is_on=schedule is not None)
+
+
+def _group_namesakes(context: PlanningContext, volume: Volume, target: str) -> tuple[VolumeId, ...]:
+    return tuple(
+        other.id
+        for member in with_followers(context.records, volume)
+        for other in namesakes(context, member, results_of(context, member.repository, target))
+    )
+
+
+def _without_own_schedule(context: PlanningContext, follower: Volume, target: str) -> BackupPlan:
+    """Returns the plan of a follower whose backups continue by the schedule of its main volume."""
+    plan, main = plan_of(follower, target), main_name(context.records, follower)
+    if plan is None or plan.schedule is None:
+        raise ConflictError(
+            f"volume {follower.name} is backed up by the schedule of {main}, which it follows",
+            hint=f"turn that off: `vastskyctl backup schedule {main} --to {target} --off`",
+        )
+    return msgspec.structs.replace(plan, schedule=None)
 
 
 def _schedule_group(context: PlanningContext, volume: Volume, target: str, *, is_on: bool) -> None:

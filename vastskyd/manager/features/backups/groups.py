@@ -6,7 +6,9 @@ and all fail together.
 
 from collections.abc import Sequence
 
-from vastskyd.manager.features.backups.state import origins, plan_of
+import msgspec
+
+from vastskyd.manager.features.backups.state import origins, plan_of, results_of
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.groups.members import followers_of, main_of
 from vastskyd.manager.state.identities import owner_of
@@ -31,6 +33,12 @@ def main_plan(context: PlanningContext, volume: Volume, target: str) -> BackupPl
     main = main_of(context.records, volume)
     plan = plan_of(main, target) if main else None
     return plan if plan is not None and plan.schedule is not None else None
+
+
+def effective_plan(context: PlanningContext, volume: Volume, target: str) -> BackupPlan:
+    """Returns the volume's results with the schedule that backs it up."""
+    own, main = results_of(context, volume.repository, target), main_plan(context, volume, target)
+    return own if main is None else msgspec.structs.replace(own, schedule=main.schedule)
 
 
 def standby_main(context: PlanningContext, volume: Volume) -> Volume | None:

@@ -12,6 +12,7 @@ import msgspec
 
 from vastskyd.manager.features.backups.bases import is_incremental, legs_mark
 from vastskyd.manager.features.backups.groups import (
+    effective_plan,
     led_tasks,
 )
 from vastskyd.manager.features.backups.results import (
@@ -42,6 +43,7 @@ from vastskyd.manager.rules.attachment.detached_repair import RepairCheck
 from vastskyd.manager.rules.attachment.head_choice import tiebreaker
 from vastskyd.manager.state.absences import awaits_storage_host
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.groups.instants import with_followers
 from vastskyd.manager.state.leg_status import volume_status
 from vastskyd.manager.state.pools import has_metadata, pool_report
 from vastskyd.manager.state.space.pool_growth import snapshot_error
@@ -373,8 +375,10 @@ def _retention(context: PlanningContext, task: BackupTask, volume: Volume) -> Ke
     results = (results_of(context, each, task.work.target) for each in repositories)
     if plan is None or plan.schedule is None or any(r.damage or r.mismatch for r in results):
         return Keep()
-    if unprotected_successor(context, volume, plan):
-        return Keep()
+    for member in with_followers(context.records, volume):
+        own = effective_plan(context, member, plan.target)
+        if unprotected_successor(context, member, own):
+            return Keep()
     for other in context.records.backup_tasks.values():
         target, source = repository_of(context, other)
         # Before the backup is found, its name may be any former name of the volume.

@@ -6,6 +6,7 @@ import msgspec
 
 from vastskyd.manager.features.backups.bases import full_every_s, is_incremental
 from vastskyd.manager.features.backups.groups import (
+    effective_plan,
     main_plan,
     standby_followers,
     standby_main,
@@ -22,6 +23,7 @@ from vastskyd.manager.features.backups.state import (
 )
 from vastskyd.manager.features.backups.times import is_late, is_outdated, next_attempt_s, weekday_of
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.groups.combinations import main_name
 from vastskyd.manager.state.identities import owner_of
 from vastskyd.model.api.paging import page
 from vastskyd.model.api.problems import ProblemKind
@@ -220,17 +222,18 @@ def _damage(name: str, volume_id: VolumeId, plan: BackupPlan) -> Iterator[_Findi
 
 
 def _problems(context: PlanningContext, volume: Volume, plan: BackupPlan) -> Iterator[_Finding]:
-    what = f"volume {volume.name} to {plan.target}"
+    what, owner = f"volume {volume.name} to {plan.target}", volume.name
+    scheduled = plan
     if main_plan(context, volume, plan.target):
+        scheduled = effective_plan(context, volume, plan.target)
         plan = msgspec.structs.replace(plan, schedule=None)
-    if successor := unprotected_successor(context, volume, plan):
+        owner = main_name(context.records, volume)
+    if successor := unprotected_successor(context, volume, scheduled):
         message = (
             f"volume {successor.name} has no backup: the schedule for {plan.target} belongs to its"
             f" predecessor, now named {volume.name}, and deletes no backups meanwhile"
         )
-        hint = (
-            f"back up {successor.name}; or turn off the schedule of {volume.name}, or set it again"
-        )
+        hint = f"back up {successor.name}; or turn off the schedule of {owner}, or set it again"
         yield ProblemKind.BACKUP_VOLUME_REPLACED, message, hint
     if why := plan.retention_error or plan.prune_error:
         hint = f"try again: `vastskyctl backup create {volume.name} --to {plan.target}`"
