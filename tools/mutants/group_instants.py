@@ -74,7 +74,7 @@ MUTANTS = (
     mutant(
         "instant-promoted-unaligned",
         "standby volumes of different times are promoted as a group",
-        f"{_FEATURE}/standbys.py",
+        f"{_FEATURE}/promotion.py",
         ("if differences and not origin.forced:", "if False:"),
         f"{_STANDBYS}::test_members_of_different_times_need_force",
     ),
@@ -98,5 +98,12 @@ MUTANTS = (
         f"{_FEATURE}/tasks.py",
         ("in with_followers(context.records, volume):", "in [volume]:"),
         "tests/sim/test_group_retention.py::test_nothing_expires_for_an_unprotected_successor",
+    ),
+    mutant(
+        "instant-joins-any-group",
+        "a rehearsal takes the standby volume of another group",
+        f"{_FEATURE}/standby_groups.py",
+        ("[] if has_rival else others", "others"),
+        "tests/sim/test_group_promotion.py::test_standby_joins_one_of_several_groups_by_its_name",
     ),
 )

@@ -183,7 +183,7 @@ class BackupSource(SparseRecord):
 class Origin(SparseRecord):
     """The backups from which a standby volume or an incomplete restore is written."""
 
-    ADDED: ClassVar[Mapping[str, int]] = dict.fromkeys(("follows", "alone", "forced"), 8)
+    ADDED: ClassVar[Mapping[str, int]] = dict.fromkeys(("follows", "alone", "forced", "main_id"), 8)
 
     target: str
     """The target's name."""
@@ -207,7 +207,9 @@ class Origin(SparseRecord):
     alone: bool = False
     """It ignores the group of its original."""
     forced: bool = False
-    """Its promotion accepts followers that equal backups of other times."""
+    """Its promotion accepts members of its group that are missing, or of other times."""
+    main_id: str = ""
+    """The id of the main volume with which `backup` was created."""
 
 
 class Operation(StrEnum):

@@ -12,6 +12,7 @@ from vastskyd.manager.features.backups.groups import (
     main_plan,
     standby_followers,
     standby_main,
+    supports_groups,
 )
 from vastskyd.manager.features.backups.guards import interrupted
 from vastskyd.manager.features.backups.results import fail_task
@@ -487,7 +488,7 @@ def promote_volume(context: PlanningContext, request: requests.PromoteVolume) ->
     being fenced. A paused standby may have been promoted and written, so it is not updated."""
     volume = context.records.volume(request.volume)
     origin = _origin_of(context, volume, force=request.force)
-    if standby_followers(context, volume):
+    if supports_groups(context):
         context.records.put(volume := with_origin(volume, forced=request.force))
     task, is_paused = update_of(context, volume.id), origin.error and not origin.every_s
     if origin.backup and not request.no_update:

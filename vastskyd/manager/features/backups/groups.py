@@ -13,9 +13,12 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.groups.members import followers_of, main_of
 from vastskyd.manager.state.identities import owner_of
 from vastskyd.manager.state.space.shortage import join_names
+from vastskyd.manager.state.support import all_managers, hosts_without
 from vastskyd.model.cluster.backups import BackupPlan, BackupTask, Origin
+from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.ids import VolumeId
+from vastskyd.model.state.capabilities import Capability
 
 
 def led_tasks(context: PlanningContext, task: BackupTask) -> list[BackupTask]:
@@ -52,6 +55,39 @@ def standby_followers(context: PlanningContext, volume: Volume) -> list[Volume]:
         return []
     found = (each for each, origin in origins(context) if origin.follows == volume.id)
     return sorted(found, key=lambda each: each.name)
+
+
+def standbys_of(
+    context: PlanningContext, target: str, original: str
+) -> list[tuple[Volume, Origin]]:
+    """Returns the standby volumes of an original that neither follow one nor ignore its group."""
+    return [
+        (volume, origin)
+        for volume, origin in origins(context)
+        if (origin.target, origin.volume_id) == (target, original)
+        and (origin.every_s or origin.backup)
+        and not (origin.alone or standby_main(context, volume))
+    ]
+
+
+def mains_without(context: PlanningContext, target: str, main: str, follower: str) -> list[Volume]:
+    """Returns the standby volumes of the original `main` that lack one of its `follower`."""
+    return [
+        volume
+        for volume, _ in standbys_of(context, target, main)
+        if not any(
+            each.origin and each.origin.volume_id == follower
+            for each in standby_followers(context, volume)
+        )
+    ]
+
+
+def supports_groups(context: PlanningContext) -> bool:
+    return not hosts_without(context, Capability.FOLLOWERS, all_managers(context))
+
+
+def is_being_promoted(context: PlanningContext, volume: Volume) -> bool:
+    return bool(context.running_jobs(JobKind.PROMOTE, subject=volume.id))
 
 
 def copied_member(context: PlanningContext, origin: Origin | None) -> VolumeId:

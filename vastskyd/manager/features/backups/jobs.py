@@ -8,8 +8,8 @@ from vastskyd.manager.derived.job_progress import (
     waiting_for_head,
 )
 from vastskyd.manager.features.backups.groups import led_tasks
+from vastskyd.manager.features.backups.promotion import follow_promotion
 from vastskyd.manager.features.backups.results import fail_task
-from vastskyd.manager.features.backups.standbys import follow_promotion
 from vastskyd.manager.features.backups.state import JOB_KINDS, run_status, update_of
 from vastskyd.manager.features.backups.tasks import (
     awaits_hosts,

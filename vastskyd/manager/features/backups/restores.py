@@ -277,7 +277,9 @@ def _release(context: PlanningContext, task: BackupTask, of_followers: str = "")
     origin, original = task.origin, task.work.volume
     if origin and volume.origin:
         every_s, now_s = volume.origin.every_s, context.wall_s
-        origin = msgspec.structs.replace(origin, every_s=every_s, checked_s=now_s, error="")
+        origin = msgspec.structs.replace(
+            origin, every_s=every_s, checked_s=now_s, error="", forced=volume.origin.forced
+        )
     if origin is None:
         volume = msgspec.structs.replace(volume, copy_of=copied_member(context, volume.origin))
     volume = context.records.update(volume, restoring=False, origin=origin, follows=follows)

@@ -16,6 +16,7 @@ from vastskyd.manager.features.backups.groups import (
     followers_note,
     group_tasks,
     led_tasks,
+    supports_groups,
 )
 from vastskyd.manager.features.backups.restores import (
     create_restored_followers,
@@ -314,6 +315,7 @@ def _found_update(
         queue_update(context, msgspec.structs.replace(task, again=again), backup)
         for follower, its_backup in followers:
             if own := update_of(context, follower.id):
+                context.records.put(with_origin(follower, follows=volume.id))
                 fail_task(context, own, CancelledError(f"it now follows {volume.name}"))
             join_update(context, task, follower.id, its_backup)
     elif task.again:
@@ -345,6 +347,8 @@ def _restored(context: PlanningContext, task: BackupTask, status: RunStatus) -> 
     original = owner_of(context.records, backup.volume_id)
     if task.origin or task.work.update:
         volume = with_origin(volume, backup=backup.name, backup_id=backup.id, made_s=backup.made_s)
+        if supports_groups(context):
+            volume = with_origin(volume, main_id=backup.follows)
         task = msgspec.structs.replace(task, origin=volume.origin)
         copied = format_size(status.done_bytes)
         outcome = f"a standby of backup {backup.name}{followers}; {copied} copied"

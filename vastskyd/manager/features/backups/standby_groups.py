@@ -1,12 +1,16 @@
 """Keeps the followers of a standby volume the same as those in the backups of its original."""
 
-from vastskyd.manager.features.backups.groups import standby_followers, standby_main
+from vastskyd.manager.features.backups.groups import (
+    is_being_promoted,
+    mains_without,
+    standby_followers,
+    standbys_of,
+)
 from vastskyd.manager.features.backups.standbys import queue_update, with_origin
-from vastskyd.manager.features.backups.state import origins, start_task
+from vastskyd.manager.features.backups.state import start_task
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.support import all_managers, check_cluster
 from vastskyd.model.cluster.backups import BackupTask, Operation, Work
-from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import VolumeId
@@ -24,25 +28,42 @@ def match_followers(context: PlanningContext, main: Volume, backups: list[FoundB
 
 
 def _independent(context: PlanningContext, main: Volume, backup: FoundBackup) -> Volume:
-    """Returns a standby volume of the new follower that belongs to no group yet."""
+    """Returns the standby volume of a new follower that is meant for this group."""
     assert main.origin is not None  # noqa: S101 - it is being updated
-    for volume, origin in origins(context):
-        if (
-            (origin.target, origin.volume_id) == (main.origin.target, backup.volume_id)
-            and origin.backup
-            and origin.every_s  # a paused one may have been promoted and written
-            and not (origin.alone or standby_main(context, volume))
-            and not standby_followers(context, volume)
-            and not context.running_jobs(JobKind.PROMOTE, subject=volume.id)
-        ):
-            what = "a group of standby volumes"
-            check_cluster(context, Capability.FOLLOWERS, what, all_managers(context))
-            return volume
-    command = f"backup restore {backup.volume_id} {backup.volume} --from {main.origin.target}"
+    found = _unjoined(context, main.origin.target, backup.volume_id)
+    name, is_promoted = f"{main.name}-{backup.volume}", is_being_promoted(context, main)
+    promoted = [each for each in found if is_being_promoted(context, each)]
+    others = [each for each in found if each not in promoted]
+    mains = mains_without(context, main.origin.target, main.origin.volume_id, backup.volume_id)
+    has_rival = bool(mains[1:])
+    meant = [each for each in others if each.name == name] or ([] if has_rival else others)
+    if len(chosen := promoted if is_promoted else meant) == 1:
+        what = "a group of standby volumes"
+        check_cluster(context, Capability.FOLLOWERS, what, all_managers(context))
+        return chosen[0]
+    problem = f"its original has the follower {backup.volume}"
+    if len(meant) == 1:
+        raise ConflictError(
+            f"{problem}, whose standby volume has not joined it yet; promote both with"
+            f" `vastskyctl volume promote {main.name} {meant[0].name}`"
+        )
+    new = name if found or has_rival else backup.volume
+    command = f"backup restore {backup.volume_id} {new} --from {main.origin.target} --standby"
     raise ConflictError(
-        f"its original has the follower {backup.volume}, which has no standby volume; create one"
-        f" with `vastskyctl {command} --standby`"
+        f"{problem}, which has no standby volume for this group; create one with"
+        f" `vastskyctl {command}`" + (f", or rename one to {name}" if found else "")
     )
+
+
+def _unjoined(context: PlanningContext, target: str, original: str) -> list[Volume]:
+    """Returns the standby volumes of an original that may join a group."""
+    return [
+        volume
+        for volume, origin in standbys_of(context, target, original)
+        if origin.backup
+        and origin.every_s  # a paused one may have been promoted and written
+        and not standby_followers(context, volume)
+    ]
 
 
 def is_up_to_date(context: PlanningContext, main: Volume, matches: Matches) -> bool:

@@ -1,4 +1,4 @@
-"""Updates standby volumes from the latest backups, and promotes them.
+"""Updates standby volumes from the latest backups.
 
 An update writes to a hidden snapshot, which replaces the volume's thin device when it is complete.
 So the record of the pool always names one complete backup, however an update ends.
@@ -8,9 +8,6 @@ import msgspec
 
 from vastskyd.manager.commands.snapshots import check_steps
 from vastskyd.manager.features.backups.groups import (
-    copied_member,
-    followers_note,
-    standby_followers,
     standby_main,
 )
 from vastskyd.manager.features.backups.state import find_target, start_task, update_of
@@ -24,7 +21,7 @@ from vastskyd.model.cluster.backups import BackedUpVolume, BackupTask, Operation
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.pools import StepKind
 from vastskyd.model.cluster.records import Severity, Volume
-from vastskyd.model.errors import ConflictError, NotFoundError, VastskyError, from_code
+from vastskyd.model.errors import NotFoundError, VastskyError, from_code
 from vastskyd.model.state.backup_state import FoundBackup
 from vastskyd.model.state.desired_state import VolumeSpec
 from vastskyd.model.times import has_passed
@@ -145,51 +142,14 @@ def adopt_working_copy(context: PlanningContext, volume: Volume, size_bytes: int
 
 def refuse_promotion(context: PlanningContext, task: BackupTask, error: VastskyError) -> None:
     """Fails a promotion that waits for this failed update."""
+    if standby_main(context, context.records.volumes[task.volume]):
+        return  # the update of its main volume has taken over
     label = task.work.selector.partition("@")[2]
     what = f"its update to the backup of {label}" if label else "its update"
     for job in context.running_jobs(JobKind.PROMOTE, subject=task.volume):
         message = f"volume {job.about} is not promoted, because {what} failed: {error.message}"
         hint = f"to accept its current data: `vastskyctl volume promote {job.about} --no-update`"
         context.fail_job(job, from_code(error.code, message, hint))
-
-
-def follow_promotion(context: PlanningContext, job: Job) -> None:
-    """Promotes the volume and its followers in one commit."""
-    volume = context.job_volume(job)
-    followers = standby_followers(context, volume)
-    is_busy = any(each.restoring or update_of(context, each.id) for each in (volume, *followers))
-    if (origin := volume.origin) is None or is_busy:
-        return
-    differences = _differences(origin, followers)
-    if differences and not origin.forced:
-        raise ConflictError(
-            f"volume {volume.name} is not promoted, because it {_contents(origin)}{differences}",
-            hint=f"update it: `vastskyctl backup update {volume.name}`; or use --force",
-        )
-    context.records.update(volume, origin=None, copy_of=copied_member(context, origin))
-    for each in followers:
-        copy_of = copied_member(context, each.origin)
-        context.records.update(each, origin=None, follows=volume.repository, copy_of=copy_of)
-    context.new_volumes.extend(each.id for each in (volume, *followers))
-    names = followers_note([each.name for each in followers])
-    message = f"volume {volume.name} is promoted{names}, and {_contents(origin)}{differences}"
-    if origin.backup and origin.error:
-        message += f"; a newer backup may exist, but it was not updated: {origin.error}"
-    context.event(Severity.INFO, "volume-promoted", volume.id, message)
-    context.end_job(job, message)
-
-
-def _contents(origin: Origin) -> str:
-    return f"equals backup {origin.backup}" if origin.backup else "may be incomplete"
-
-
-def _differences(origin: Origin, followers: list[Volume]) -> str:
-    """Names the followers of another instant, as after a recovery or a failed first update."""
-    return "".join(
-        f", but {each.name} {_contents(each.origin)}"
-        for each in followers
-        if each.origin and each.origin.made_s != origin.made_s
-    )
 
 
 def recover_origin(volume: Volume, evidence: Evidence) -> Recovered:

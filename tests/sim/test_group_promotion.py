@@ -1,0 +1,72 @@
+"""Standby volumes join the intended group, and are not promoted apart without a word."""
+
+import pytest
+
+from tests.sim.backups import add_target, simulated
+from tests.sim.cluster import SimCluster
+from tests.sim.fixtures.instants import (
+    MEMBERS,
+    back_up,
+    commits,
+    join,
+    refused,
+)
+from tests.sim.fixtures.moves import must
+
+pytestmark = pytest.mark.long
+
+STANDBYS = ("s-db", "s-wal")
+
+
+async def unjoined(cluster: SimCluster) -> None:
+    """The volumes form no group yet, and their standby volumes have commit 1."""
+    await add_target(cluster)
+    for name in MEMBERS:
+        await join(cluster, name, "", thin=True)
+        await back_up(cluster, 1, (name,))
+        await must(cluster, f"backup restore {name} s-{name} --standby --every 1h")
+
+
+async def form_group(cluster: SimCluster) -> None:
+    await must(cluster, "volume set wal --follow db")
+    await back_up(cluster, 2)
+
+
+@simulated()
+async def test_promotion_takes_no_standby_that_it_does_not_name(cluster: SimCluster) -> None:
+    await unjoined(cluster)
+    await form_group(cluster)
+    await refused(cluster, "volume promote s-db", "volume promote s-db s-wal")
+    assert (await cluster.volume("s-wal")).origin
+
+
+@simulated()
+async def test_standby_joins_one_of_several_groups_by_its_name(cluster: SimCluster) -> None:
+    await unjoined(cluster)
+    await must(cluster, "backup restore db trial --standby --every 1h")
+    await form_group(cluster)
+    await refused(cluster, "volume promote trial", " trial-wal --from nas --standby")
+    await refused(cluster, "backup update trial", " trial-wal --from nas --standby")
+    await must(cluster, "backup restore wal trial-wal --standby --every 1h")
+    await must(cluster, "backup update trial")
+    assert (await cluster.volume("trial")).followers == ("trial-wal",)
+    await must(cluster, "backup update s-db")
+    assert (await cluster.volume("s-db")).followers == ("s-wal",)
+
+
+@pytest.mark.parametrize("names", ["s-db s-wal", "s-wal s-db"])
+@simulated()
+async def test_members_join_while_they_are_promoted(cluster: SimCluster, names: str) -> None:
+    await unjoined(cluster)
+    await form_group(cluster)
+    await must(cluster, f"volume promote {names}")
+    assert (await cluster.volume("s-db")).followers == ("s-wal",)
+    assert await commits(cluster, STANDBYS) == [2, 2]
+
+
+@simulated()
+async def test_follower_is_not_promoted_before_its_main_volume(cluster: SimCluster) -> None:
+    await unjoined(cluster)
+    await form_group(cluster)
+    await refused(cluster, "volume promote s-wal", "volume promote s-db s-wal")
+    assert "may be of another time" in await must(cluster, "volume promote s-wal --force")
