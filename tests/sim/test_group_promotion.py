@@ -7,8 +7,10 @@ from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.instants import (
     MEMBERS,
     back_up,
+    backed_up_group,
     commits,
     join,
+    labels,
     refused,
 )
 from tests.sim.fixtures.moves import must
@@ -70,3 +72,27 @@ async def test_follower_is_not_promoted_before_its_main_volume(cluster: SimClust
     await form_group(cluster)
     await refused(cluster, "volume promote s-wal", "volume promote s-db s-wal")
     assert "may be of another time" in await must(cluster, "volume promote s-wal --force")
+
+
+@simulated()
+async def test_standby_keeps_the_last_copy_of_an_incomplete_instant(cluster: SimCluster) -> None:
+    target = await backed_up_group(cluster)
+    await back_up(cluster, 2)
+    await must(cluster, "backup restore db s --standby")
+    await must(cluster, f"backup delete wal@{labels(target, 'wal')[-1]} --yes")
+    await refused(cluster, "backup update s", "it keeps backup db@")
+    assert "standby-failed" in str(await cluster.status())
+    await refused(cluster, "volume promote s", "--no-update")
+    await must(cluster, "volume promote s --no-update")
+    assert await commits(cluster, ("s", "s-wal")) == [2, 2]
+
+
+@simulated()
+async def test_update_names_the_backup_that_it_skips(cluster: SimCluster) -> None:
+    target = await backed_up_group(cluster)
+    await must(cluster, "backup restore db s --standby")
+    for number in (2, 3):
+        await back_up(cluster, number)
+    await must(cluster, f"backup delete wal@{(last := labels(target, 'wal')[-1])} --yes")
+    for _ in ("applies the second", "finds nothing new"):
+        assert f"have the later {last}" in await must(cluster, "backup update s")

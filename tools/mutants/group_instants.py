@@ -106,4 +106,11 @@ MUTANTS = (
         ("[] if has_rival else others", "others"),
         "tests/sim/test_group_promotion.py::test_standby_joins_one_of_several_groups_by_its_name",
     ),
+    mutant(
+        "instant-standby-goes-back",
+        "a standby gives up the last complete copy of an instant",
+        f"{_FEATURE}/results.py",
+        ("if skipped and volume.origin and", "if False and volume.origin and"),
+        "tests/sim/test_group_promotion.py::test_standby_keeps_the_last_copy_of_an_incomplete_instant",
+    ),
 )

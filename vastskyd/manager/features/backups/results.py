@@ -309,10 +309,16 @@ def _found_update(
 ) -> None:
     """Applies the original's last backup even if the update then fails because of a successor."""
     volume, successors = context.records.volumes[task.volume], status.rivals
+    skipped = status.message
+    if skipped and volume.origin and backup.made_s < volume.origin.made_s:
+        raise ConflictError(  # it may be the last complete copy of that time
+            f"it keeps backup {volume.origin.backup} until the group has a new one, because"
+            f" {skipped}"
+        )
     followers = match_followers(context, volume, [each.backup for each in status.followers])
     if backup.id != task.work.applied or not is_up_to_date(context, volume, followers):
         again = task.again or bool(successors)
-        queue_update(context, msgspec.structs.replace(task, again=again), backup)
+        queue_update(context, msgspec.structs.replace(task, again=again, note=skipped), backup)
         for follower, its_backup in followers:
             if own := update_of(context, follower.id):
                 context.records.put(with_origin(follower, follows=volume.id))
@@ -327,7 +333,10 @@ def _found_update(
         )
     else:
         record_attempt(context, volume)
-        end_task(context, task, f"volume {volume.name} equals the latest backup, {backup.name}")
+        which = (
+            f"backup {backup.name}; {skipped}" if skipped else f"the latest backup, {backup.name}"
+        )
+        end_task(context, task, f"volume {volume.name} equals {which}")
 
 
 def _suspicion(context: PlanningContext, target: str, backups: tuple[FoundBackup, ...]) -> str:
