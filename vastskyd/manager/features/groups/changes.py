@@ -2,6 +2,7 @@
 
 from vastskyd.manager.features.groups.addresses import check_addresses
 from vastskyd.manager.features.groups.guards import detach_hint
+from vastskyd.manager.features.groups.schedules import warn_of_suspended_schedules
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.groups.combinations import (
     exclusion_of,
@@ -34,6 +35,7 @@ def after_request(context: PlanningContext, _request: r.ChangeRequest) -> None:
                 _check_changed_member(old, new, followers[0], "has followers")
             copy_standby_heads(records, new)
         check_addresses(records, old, new)
+        warn_of_suspended_schedules(context, old, new)
 
 
 def _check_changed_member(old: Volume, new: Volume, follower: Volume, role: str) -> None:
