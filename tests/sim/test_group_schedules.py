@@ -1,10 +1,16 @@
 """What the schedules of a main volume mean for the schedules and snapshots of its followers."""
 
+import asyncio
+
 import pytest
 
 from tests.sim.backups import add_target, simulated
 from tests.sim.cluster import SimCluster
-from tests.sim.fixtures.instants import MEMBERS, join
+from tests.sim.fixtures.instants import (
+    MEMBERS,
+    join,
+    snapshots,
+)
 from tests.sim.fixtures.moves import must
 
 pytestmark = pytest.mark.long
@@ -27,3 +33,21 @@ async def test_suspended_schedule_is_reported(
     assert "suspended" not in await must(cluster, first)
     assert "of volume wal is suspended" in await must(cluster, last)
     assert "suspended" not in await must(cluster, "volume set db --label a")
+
+
+@pytest.mark.parametrize("keeps_schedule", [True, False])
+@simulated()
+async def test_earlier_snapshots_of_a_follower_stay(
+    cluster: SimCluster, keeps_schedule: bool
+) -> None:
+    for name in MEMBERS:
+        await join(cluster, name, "", thin=True)
+    await must(cluster, "volume set wal --snapshot-every 1m --keep 2")
+    await cluster.until("it has two", 200, lambda: cluster.state_of("wal").pool.snapshots[1:])
+    earlier = await snapshots(cluster, "wal")
+    await must(cluster, "volume set wal --follow db")
+    if not keeps_schedule:
+        await must(cluster, "volume set wal --snapshot-every 0")
+    await must(cluster, "volume set db --snapshot-every 1m --keep 2")
+    await asyncio.sleep(200)
+    assert await snapshots(cluster, "wal") == [*earlier, *await snapshots(cluster, "db")]

@@ -8,7 +8,7 @@ import msgspec
 
 from vastskyd.manager.state.absences import absent_nodes, describe_absences
 from vastskyd.manager.state.context import NotYetError, PlanningContext
-from vastskyd.manager.state.groups.instants import counterpart, of_instant, with_followers
+from vastskyd.manager.state.groups.instants import of_instant, with_followers
 from vastskyd.manager.state.groups.members import members_of
 from vastskyd.manager.state.leg_status import volume_status
 from vastskyd.manager.state.pools import (
@@ -91,16 +91,14 @@ def delete_snapshots(context: PlanningContext, doomed: list[tuple[Volume, Snapsh
 
 def delete_oldest(context: PlanningContext, volume_id: VolumeId, keep: int) -> None:
     """Leaves the volume at most `keep` automatic snapshots, and its followers those of the same
-    instants. An instant stays while one of its snapshots is attached."""
-    main, *followers = members = with_followers(context.records, context.records.volumes[volume_id])
+    instants. An instant stays while one of its snapshots is attached. Other snapshots of the
+    followers are not this schedule's to delete."""
+    main = context.records.volumes[volume_id]
+    members = with_followers(context.records, main)
     for snapshot in _oldest(main, keep):
         instant = of_instant(members, snapshot)
         if not any(each.attached for _, each in instant):
             delete_snapshots(context, instant)
-    for follower in followers:  # from its own schedule, or left by a deletion with `alone`
-        older = _oldest(follower, follower.schedule.keep if follower.schedule else keep)
-        unmatched = (each for each in older if not (each.attached or counterpart(main, each)))
-        delete_snapshots(context, [(follower, each) for each in unmatched])
 
 
 def _oldest(volume: Volume, keep: int) -> list[Snapshot]:
