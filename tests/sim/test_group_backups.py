@@ -301,7 +301,9 @@ async def test_retention_keeps_the_same_times_despite_failures(cluster: SimClust
     await kill_run_of(cluster, "db")
     assert labels(target, "wal")[:-1] == kept
     await cluster.until("the retry", 700, lambda: labels(target, "db")[0] == kept[1])
-    assert labels(target, "wal") == labels(target, "db")
+    await cluster.until(
+        "the failed one expires", 700, lambda: labels(target, "wal") == labels(target, "db")
+    )
     assert (await status_of(cluster, "wal")).every_s == 300
 
 

@@ -6,7 +6,11 @@ import pytest
 
 from tests.sim.backups import add_target, problems, simulated
 from tests.sim.cluster import SimCluster
-from tests.sim.fixtures.instants import create_group, labels, refused
+from tests.sim.fixtures.instants import (
+    create_group,
+    labels,
+    refused,
+)
 from tests.sim.fixtures.moves import must
 from vastskyd.simulator.backup_targets import FakeTarget
 
@@ -53,3 +57,15 @@ async def test_nothing_expires_for_an_unprotected_successor(cluster: SimCluster)
     await must(cluster, "backup schedule db --every 5m --keep-last 1")
     await backed_up(cluster, target)
     assert (labels(target, "wal"), await problems(cluster)) == ([], [])
+
+
+@simulated()
+async def test_deletion_of_the_main_backup_alone_leaves_the_others(cluster: SimCluster) -> None:
+    target = await scheduled_group(cluster, 2)
+    (first,) = labels(target, "db")
+    await backed_up(cluster, target)
+    assert "followers remain" in await must(cluster, f"backup delete db@{first} --alone --yes")
+    await backed_up(cluster, target)
+    assert labels(target, "wal") == [first, *labels(target, "db")]
+    await backed_up(cluster, target)
+    assert labels(target, "wal") == labels(target, "db")

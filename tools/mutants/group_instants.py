@@ -113,4 +113,11 @@ MUTANTS = (
         ("if skipped and volume.origin and", "if False and volume.origin and"),
         "tests/sim/test_group_promotion.py::test_standby_keeps_the_last_copy_of_an_incomplete_instant",
     ),
+    mutant(
+        "instant-orphans-removed-early",
+        "the backups that a deletion has left are removed by the next run",
+        "vastskyd/backups/groups.py",
+        ("if each.made_s in expired or each.made_s < passed_s", "if True"),
+        "tests/sim/test_group_retention.py::test_deletion_of_the_main_backup_alone_leaves_the_others",
+    ),
 )

@@ -63,13 +63,21 @@ def skipped_note(latest: B, chosen: B) -> str:
 
 
 def orphans(kept: Sequence[B], removed: Sequence[B], backups_of: BackupsOf[B]) -> list[B]:
-    """Returns the scheduled backups of a volume's present and former followers whose instants it
-    does not have, because they have expired or failed. The arguments are all of its backups."""
+    """Returns the scheduled backups of a volume's present and former followers that expire with its
+    `removed` ones. The arguments are all of its backups.
+
+    Those of an instant that has failed, or that was deleted only for the main volume, stay until
+    the retention has moved past them.
+    """
     times = {each.made_s for each in kept}
+    expired = {each.made_s for each in removed}
+    oldest_s = min((b.made_s for b in kept if b.scheduled and not b.follows), default=0.0)
+    passed_s = oldest_s if any(made_s < oldest_s for made_s in expired) else 0.0
     pairs = {(main.volume_id, each) for main in (*kept, *removed) for each in main.followers}
     return [
         each
         for main, follower in sorted(pairs)
         for each in backups_of(follower)
         if each.scheduled and each.follows == main and each.made_s not in times
+        if each.made_s in expired or each.made_s < passed_s
     ]

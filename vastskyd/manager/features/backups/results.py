@@ -433,6 +433,7 @@ def _deleted(context: PlanningContext, task: BackupTask, status: RunStatus) -> N
     message += followers_note([each.volume for each in followers])
     if backup.followers and task.work.alone:
         message += "; the backups of its followers remain"
+        message += " until they expire" if backup.scheduled else ""
     elif backup.follows:
         message += "; its group can no longer be restored to that time"
     context.event(Severity.INFO, "backup-deleted", backup.volume_id, message)
