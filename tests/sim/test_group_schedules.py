@@ -8,10 +8,12 @@ from tests.sim.backups import add_target, simulated
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.instants import (
     MEMBERS,
+    create_group,
     join,
     snapshots,
 )
 from tests.sim.fixtures.moves import must
+from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT
 
 pytestmark = pytest.mark.long
 
@@ -51,3 +53,16 @@ async def test_earlier_snapshots_of_a_follower_stay(
     await must(cluster, "volume set db --snapshot-every 1m --keep 2")
     await asyncio.sleep(200)
     assert await snapshots(cluster, "wal") == [*earlier, *await snapshots(cluster, "db")]
+
+
+@simulated()
+async def test_incomplete_follower_is_reported_by_the_schedule(cluster: SimCluster) -> None:
+    await create_group(cluster, thin=True)
+    await must(cluster, f"volume set wal --label {INCOMPLETE_IMPORT}")
+    await must(cluster, "volume set db --snapshot-every 1m")
+    await asyncio.sleep(10)
+    assert "by its schedule: volume wal: its import" in str(await cluster.status())
+    assert await snapshots(cluster, "db") == []
+    await must(cluster, f"volume set wal --remove-label {INCOMPLETE_IMPORT}")
+    await cluster.until("there is one", 30, lambda: snapshots(cluster, "wal"))
+    assert not (await cluster.status()).worst_problems

@@ -58,7 +58,7 @@ def is_snapshot_due(context: PlanningContext, volume: Volume) -> bool:
     automatic = [] if volume.pool is None else volume.pool.automatic()
     if automatic and not has_passed(schedule.every_s, automatic[-1].made_s, context.wall_s):
         return False
-    if _is_retrying(context, volume, schedule):
+    if _is_retrying(context, volume, schedule) or INCOMPLETE_IMPORT in volume.labels:
         return False
     members = with_followers(context.records, volume)
     return not (scheduling_main(context.records, volume) or any(map(_is_busy, members)))
@@ -74,7 +74,7 @@ def _is_retrying(context: PlanningContext, volume: Volume, schedule: SnapshotSch
 
 def _is_busy(volume: Volume) -> bool:
     has_steps = volume.pool is not None and volume.pool.steps and volume.user_attachment()
-    is_incomplete = volume.state is VolumeState.CREATING or INCOMPLETE_IMPORT in volume.labels
+    is_incomplete = volume.state is VolumeState.CREATING
     return bool(has_steps or volume.missing_followers) or is_incomplete or is_in_transition(volume)
 
 
@@ -111,6 +111,8 @@ def _named_unless(main: Volume, member: Volume) -> Iterator[None]:
 def _ensure_pool(context: PlanningContext, volume: Volume) -> None:
     if refusal := waiting_error(context, volume):
         raise refusal
+    if INCOMPLETE_IMPORT in volume.labels:
+        raise ConflictError("its import is incomplete", hint="finish it, or delete the volume")
     if (source := source_of(context, volume)) is not None:
         raise ConflictError(f"it is still being copied from volume {source.name}")
     if volume.user_attachment() is None:
