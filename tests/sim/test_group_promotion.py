@@ -96,3 +96,12 @@ async def test_update_names_the_backup_that_it_skips(cluster: SimCluster) -> Non
     await must(cluster, f"backup delete wal@{(last := labels(target, 'wal')[-1])} --yes")
     for _ in ("applies the second", "finds nothing new"):
         assert f"have the later {last}" in await must(cluster, "backup update s")
+
+
+@simulated()
+async def test_promotion_without_a_follower_needs_force(cluster: SimCluster) -> None:
+    await backed_up_group(cluster)
+    await must(cluster, "backup restore db s --standby")
+    await must(cluster, "volume delete s-wal --yes")
+    await refused(cluster, "volume promote s --no-update", "lacks 1 of the followers")
+    assert "lacks 1 of" in await must(cluster, "volume promote s --no-update --force")

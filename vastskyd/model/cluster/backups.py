@@ -183,7 +183,9 @@ class BackupSource(SparseRecord):
 class Origin(SparseRecord):
     """The backups from which a standby volume or an incomplete restore is written."""
 
-    ADDED: ClassVar[Mapping[str, int]] = dict.fromkeys(("follows", "alone", "forced", "main_id"), 8)
+    ADDED: ClassVar[Mapping[str, int]] = dict.fromkeys(
+        ("follows", "alone", "forced", "main_id", "follower_count"), 8
+    )
 
     target: str
     """The target's name."""
@@ -210,6 +212,8 @@ class Origin(SparseRecord):
     """Its promotion accepts members of its group that are missing, or of other times."""
     main_id: str = ""
     """The id of the main volume with which `backup` was created."""
+    follower_count: int = 0
+    """The number of followers with which `backup` was created."""
 
 
 class Operation(StrEnum):

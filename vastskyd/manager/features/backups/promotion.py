@@ -69,8 +69,11 @@ def _contents(origin: Origin) -> str:
 
 
 def _differences(origin: Origin, followers: list[Volume]) -> str:
-    """Names the followers of another instant, as after a recovery or a failed first update."""
-    return "".join(
+    """Names the followers of another instant, as after a recovery or a failed first update, and
+    counts those that were deleted."""
+    missing = 0 if origin.alone else origin.follower_count - len(followers)
+    lack = f", but lacks {missing} of the followers in that backup" if missing > 0 else ""
+    return lack + "".join(
         f", but {each.name} {_contents(each.origin)}"
         for each in followers
         if each.origin and each.origin.made_s != origin.made_s

@@ -357,7 +357,9 @@ def _restored(context: PlanningContext, task: BackupTask, status: RunStatus) -> 
     if task.origin or task.work.update:
         volume = with_origin(volume, backup=backup.name, backup_id=backup.id, made_s=backup.made_s)
         if supports_groups(context):
-            volume = with_origin(volume, main_id=backup.follows)
+            volume = with_origin(
+                volume, main_id=backup.follows, follower_count=len(backup.followers)
+            )
         task = msgspec.structs.replace(task, origin=volume.origin)
         copied = format_size(status.done_bytes)
         outcome = f"a standby of backup {backup.name}{followers}; {copied} copied"

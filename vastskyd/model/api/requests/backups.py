@@ -178,7 +178,7 @@ class PromoteVolume(JobRequest):
     volume: str
     force: bool = False
     """Also accept a volume whose restore was interrupted by the loss of the manager's database,
-    and a group whose members equal backups of different times."""
+    and a group whose members are missing, or equal backups of different times."""
     no_update: bool = False
     """Keep the backup that the volume has now, and discard a running update."""
 
