@@ -73,3 +73,16 @@ async def test_backup_from_before_the_group_is_refused(cluster: SimCluster) -> N
     await detach(cluster)
     await refused(cluster, "volume replace db r", "r has no follower r-wal")
     assert "data of the same time" in await must(cluster, "volume replace db single")
+
+
+@simulated()
+async def test_one_command_undoes_the_replacement(cluster: SimCluster) -> None:
+    await backed_up_group(cluster)
+    await commit(cluster, 2)
+    db, wal = (f"replaced-{cluster.state_of(name).id}" for name in ("db", "wal"))
+    await must(cluster, "backup restore db r")
+    await detach(cluster)
+    assert f"wal (remains as {wal})" in await must(cluster, "volume replace db r")
+    assert (await cluster.volume(db)).followers == (wal,)
+    assert "warning" not in await must(cluster, f"volume replace db {db}")
+    assert await commits(cluster) == [2, 2]

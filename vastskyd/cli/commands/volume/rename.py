@@ -94,7 +94,10 @@ def replace(name: str, new: str, options: RequestOptions) -> None:
         old = ask_volume(client, name)
         text = f"volume {new} is now {old.name}; the former one remains as replaced-{old.id}"
         if old.followers and ask_volume(client, new).followers:
-            text += f"; also replaced: {', '.join(old.followers)}"
+            former = (
+                f"{n} (remains as replaced-{ask_volume(client, n).id})" for n in old.followers
+            )
+            text += f"; also replaced: {', '.join(former)}"
         change_now(client, request, options, text, view=lambda: ask_volume(client, old.name))
         needs_protection = not (options.dry_run or ask_volume(client, old.name).protected)
     announce_new_id(old)

@@ -38,6 +38,10 @@ def replace_volume(context: PlanningContext, request: ReplaceVolume) -> None:
             extension.check_request(context, part)
         _replace(context, *each)
     heir = _replace(context, old, new)
+    former_main = records.volumes[old.id]
+    for former, _ in pairs:  # they stay a group, so that one request undoes the replacement
+        members = {"follows": former_main.repository, "copy_of": former.repository}
+        records.update(records.volumes[former.id], **members)
     if not followers:
         context.warnings.extend(_group_notes(context, heir, new))
     for follower in followers:
