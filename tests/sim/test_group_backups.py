@@ -323,8 +323,8 @@ async def test_backups_of_a_former_follower_expire_with_the_group(cluster: SimCl
     assert "r-idx and r-wal" in await must(cluster, f"backup restore db@{first} r")
     await cluster.until("it expires", 900, lambda: first not in labels(target, "db"))
     await asyncio.sleep(10)
-    assert (len(labels(target, "wal")), labels(target, "idx")) == (1, [])
-    assert not (await status_of(cluster, "idx")).last_backup
+    assert (len(labels(target, "wal")), labels(target, "idx")) == (1, [first])
+    assert (await status_of(cluster, "idx")).last_backup == f"idx@{first}"
     await must(cluster, "backup schedule db wal --off")
 
 

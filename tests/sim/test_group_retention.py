@@ -8,6 +8,7 @@ from tests.sim.backups import add_target, problems, simulated
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.instants import (
     create_group,
+    detach,
     labels,
     refused,
 )
@@ -69,3 +70,15 @@ async def test_deletion_of_the_main_backup_alone_leaves_the_others(cluster: SimC
     assert labels(target, "wal") == [first, *labels(target, "db")]
     await backed_up(cluster, target)
     assert labels(target, "wal") == labels(target, "db")
+
+
+@simulated()
+async def test_deleted_follower_keeps_its_last_backup(cluster: SimCluster) -> None:
+    target = await scheduled_group(cluster, 1)
+    await backed_up(cluster, target)
+    last = labels(target, "wal")
+    await detach(cluster)
+    await must(cluster, "volume delete wal --yes")
+    await backed_up(cluster, target)
+    assert labels(target, "wal") == last
+    await must(cluster, "backup restore wal w --alone")

@@ -120,4 +120,11 @@ MUTANTS = (
         ("if each.made_s in expired or each.made_s < passed_s", "if True"),
         "tests/sim/test_group_retention.py::test_deletion_of_the_main_backup_alone_leaves_the_others",
     ),
+    mutant(
+        "instant-last-backup-expires",
+        "a deleted follower loses its last backup",
+        "vastskyd/backups/groups.py",
+        ("backups_of(follower)[:-1]", "backups_of(follower)"),
+        "tests/sim/test_group_retention.py::test_deleted_follower_keeps_its_last_backup",
+    ),
 )

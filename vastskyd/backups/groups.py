@@ -67,7 +67,7 @@ def orphans(kept: Sequence[B], removed: Sequence[B], backups_of: BackupsOf[B]) -
     `removed` ones. The arguments are all of its backups.
 
     Those of an instant that has failed, or that was deleted only for the main volume, stay until
-    the retention has moved past them.
+    the retention has moved past them. The newest backup of a follower always stays.
     """
     times = {each.made_s for each in kept}
     expired = {each.made_s for each in removed}
@@ -77,7 +77,7 @@ def orphans(kept: Sequence[B], removed: Sequence[B], backups_of: BackupsOf[B]) -
     return [
         each
         for main, follower in sorted(pairs)
-        for each in backups_of(follower)
+        for each in backups_of(follower)[:-1]
         if each.scheduled and each.follows == main and each.made_s not in times
         if each.made_s in expired or each.made_s < passed_s
     ]
