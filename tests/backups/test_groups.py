@@ -67,6 +67,9 @@ def test_unreadable_backup_is_not_taken_for_a_missing_one(group: Volume, name: s
     path.chmod(0o600)
     path.write_bytes(b"damaged")
     assert run(group, Operation.FIND, selector="db").error_code == "Damaged"
+    if name == "db":
+        assert "--alone" in run(group, Operation.FIND, selector="wal").hint
+        assert names(run(group, Operation.FIND, selector="wal", alone=True)) == ["wal@t2"]
     assert names(run(group, Operation.FIND, selector="db@t1")) == ["db@t1", "wal@t1"]
     back_up(group, "wal", 3)
     back_up(group, "db", 3, Keep(last=9))

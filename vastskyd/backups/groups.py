@@ -7,7 +7,7 @@ follower's backup without it belongs to no complete instant.
 from collections.abc import Callable, Sequence
 
 from vastskyd.backups.selection import B
-from vastskyd.model.errors import NotFoundError
+from vastskyd.model.errors import NotFoundError, VastskyError, from_code
 
 BackupsOf = Callable[[str], Sequence[B]]
 """Returns the complete backups of a volume id, oldest first."""
@@ -55,6 +55,12 @@ def incomplete(backup: B) -> NotFoundError:
         f"backup {backup.name} is of a group, and another member has no backup of that time",
         hint="`vastskyctl backup list` shows the other times; or restore it with --alone",
     )
+
+
+def unreadable(error: VastskyError) -> VastskyError:
+    """Returns the error of reading a group's backups, with the way to restore the readable ones."""
+    alone = "to restore one member without reading the others, use --alone"
+    return from_code(error.code, error.message, "; ".join(filter(None, (error.hint, alone))))
 
 
 def skipped_note(latest: B, chosen: B) -> str:

@@ -202,9 +202,14 @@ class Target:
                 listings[volume_id] = self._listing(volume_id)
             return listings[volume_id].complete
 
-        chosen = groups.select_instant(name, found, backups_of)
-        if chosen[:1] != [found]:  # the missing one may only be unreadable
-            self._require_readable([path for each in listings.values() for path in each.unreadable])
+        try:
+            chosen = groups.select_instant(name, found, backups_of)
+            if chosen[:1] != [found]:  # the missing one may only be unreadable
+                self._require_readable([p for each in listings.values() for p in each.unreadable])
+        except CancelledError:
+            raise
+        except VastskyError as error:
+            raise groups.unreadable(error) from error
         if not chosen:
             raise groups.incomplete(found)
         return chosen
