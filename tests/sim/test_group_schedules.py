@@ -9,7 +9,9 @@ from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.instants import (
     MEMBERS,
     create_group,
+    detach,
     join,
+    refused,
     snapshots,
 )
 from tests.sim.fixtures.moves import must
@@ -66,3 +68,22 @@ async def test_incomplete_follower_is_reported_by_the_schedule(cluster: SimClust
     await must(cluster, f"volume set wal --remove-label {INCOMPLETE_IMPORT}")
     await cluster.until("there is one", 30, lambda: snapshots(cluster, "wal"))
     assert not (await cluster.status()).worst_problems
+
+
+@pytest.mark.parametrize("skew_s", [-5.0, 5.0])
+@simulated()
+async def test_independent_snapshots_are_no_instant_despite_a_wrong_clock(
+    cluster: SimCluster, skew_s: float
+) -> None:
+    cluster.world.hosts[cluster.manager].skew_s = skew_s
+    for name in MEMBERS:
+        await join(cluster, name, "", thin=True)
+        await must(cluster, f"volume set {name} --snapshot-every 1m")
+    await cluster.until("both have one", 30, lambda: snapshots(cluster, "wal"))
+    cluster.world.kill_daemon(cluster.manager, down_s=70)  # both are then due in one pass
+    await asyncio.sleep(110)
+    name = (await snapshots(cluster, "db"))[-1]
+    assert name in await snapshots(cluster, "wal")
+    await must(cluster, "volume set wal --follow db")
+    await detach(cluster)
+    await refused(cluster, f"snapshot rollback db@{name} --yes", "no snapshot of the same instant")

@@ -127,4 +127,11 @@ MUTANTS = (
         ("backups_of(follower)[:-1]", "backups_of(follower)"),
         "tests/sim/test_group_retention.py::test_deleted_follower_keeps_its_last_backup",
     ),
+    mutant(
+        "instant-matched-by-estimate",
+        "a wrong clock makes independent snapshots count as one instant",
+        "vastskyd/manager/rules/pools/thin_pools.py",
+        ("own_time(volume, made_s)", "made_s"),
+        "tests/sim/test_group_schedules.py::test_independent_snapshots_are_no_instant_despite_a_wrong_clock",
+    ),
 )

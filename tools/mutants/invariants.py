@@ -78,7 +78,7 @@ MUTANTS = (
         "invariant-snapshot-time",
         "a snapshot keeps the time of its request",
         "vastskyd/manager/rules/pools/thin_pools.py",
-        ("made_s=_time_of(context, snapshot, report)", "made_s=snapshot.made_s"),
+        ("made_s = _time_of(context, snapshot, report)", "made_s = snapshot.made_s"),
         "tests/sim/test_invariants.py::test_a_slow_first_snapshot_has_the_data_of_its_stated_time",
     ),
     mutant(

@@ -8,7 +8,7 @@ import msgspec
 
 from vastskyd.manager.state.absences import absent_nodes, describe_absences
 from vastskyd.manager.state.context import NotYetError, PlanningContext
-from vastskyd.manager.state.groups.instants import of_instant, with_followers
+from vastskyd.manager.state.groups.instants import of_instant, own_time, with_followers
 from vastskyd.manager.state.groups.members import members_of
 from vastskyd.manager.state.leg_status import volume_status
 from vastskyd.manager.state.pools import (
@@ -227,7 +227,10 @@ def _follow_snapshot(
     # The next head of a detached volume runs the steps before anybody can write.
     is_fixed = volume.user_attachment() is None and has_metadata(volume)
     if is_fixed or (report is not None and report.step >= snapshot.device):
-        _complete(context, volume, snapshot, made_s=_time_of(context, snapshot, report))
+        made_s = _time_of(context, snapshot, report)
+        if not is_fixed and made_s in (snapshot.made_s, context.wall_s):  # shared by a whole pass
+            made_s = own_time(volume, made_s)
+        _complete(context, volume, snapshot, made_s)
         _apply_schedule(context, volume, snapshot)
     elif error := _space_error(context, volume, snapshot):
         _fail(context, volume, snapshot, error)

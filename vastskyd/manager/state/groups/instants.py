@@ -3,11 +3,17 @@
 They have the same name and the same time, because one commit records both for all members.
 """
 
+import zlib
+
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.groups.members import followers_of, main_of
 from vastskyd.manager.state.pools import find_snapshot
 from vastskyd.model.cluster.pools import Snapshot
 from vastskyd.model.cluster.records import Volume
+
+# 15 ms in all, in steps that a float resolves until the year 2106.
+_OFFSETS = 2**15
+_OFFSET_S = 2**-21
 
 
 def with_followers(records: ClusterState, volume: Volume, *, alone: bool = False) -> list[Volume]:
@@ -19,6 +25,12 @@ def counterpart(volume: Volume, snapshot: Snapshot) -> Snapshot | None:
     """Returns the volume's snapshot of the same instant as another member's."""
     found = find_snapshot(volume, snapshot.name)
     return found if found is not None and found.made_s == snapshot.made_s else None
+
+
+def own_time(volume: Volume, estimate_s: float) -> float:
+    """Returns a time just before the estimate, so that independent snapshots with the same name and
+    estimate are not taken for counterparts."""
+    return estimate_s - zlib.crc32(volume.id.encode()) % _OFFSETS * _OFFSET_S
 
 
 def of_instant(members: list[Volume], snapshot: Snapshot) -> list[tuple[Volume, Snapshot]]:
