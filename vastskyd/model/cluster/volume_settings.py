@@ -6,6 +6,7 @@ from typing import Any, Final
 
 import msgspec
 
+from vastskyd.model.cluster.pools import SnapshotSchedule
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.cluster.uses import UseState
 from vastskyd.model.errors import ConflictError, VastskyError
@@ -83,7 +84,9 @@ def settings_of(volume: Volume) -> VolumeSettings:
         return _DEFAULTS
     values = values_of(volume, STORED)
     if volume.schedule:
-        values["schedule"] = msgspec.structs.replace(volume.schedule, failure="", failed_s=0.0)
+        values["schedule"] = SnapshotSchedule(
+            every_s=volume.schedule.every_s, keep=volume.schedule.keep
+        )
     if volume.origin:
         values["origin"] = msgspec.structs.replace(volume.origin, checked_s=0.0, error="")
     values["uses"] = tuple(
