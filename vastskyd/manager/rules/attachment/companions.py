@@ -139,7 +139,11 @@ def may_need(context: PlanningContext, service: Volume, mount: Volume) -> bool:
 
     The members of a group have declared what they need."""
     is_pair = _has_units(service) and _is_bare_mount(mount)
-    return is_pair and not any(members_of(context.records, each)[1:] for each in (service, mount))
+    return is_pair and _is_alone(context, service) and _is_alone(context, mount)
+
+
+def _is_alone(context: PlanningContext, volume: Volume) -> bool:
+    return len(members_of(context.records, volume)) == 1
 
 
 def counterparts(context: PlanningContext, volume: Volume) -> list[Volume]:
@@ -164,22 +168,24 @@ def awaits_mount(context: PlanningContext, volume: Volume) -> bool:
     return any(is_mounting(context, each) for each in found)
 
 
-def other_services(context: PlanningContext, service: Volume, mount: Volume) -> list[Volume]:
-    """Returns the volumes besides `service` that may need the mount on its present head."""
-    on = mount.attachment
-    found = _companions_on(context, service, on.head) if on else ()
-    return [each for each in found if may_need(context, each, mount)]
+def other_services(context: PlanningContext, service: Volume) -> list[Volume]:
+    """Returns the companions on the service's head that may need the same mounts."""
+    found = _companions_on(context, service, service.attachment.head) if service.attachment else ()
+    return [each for each in found if _has_units(each) and _is_alone(context, each)]
 
 
-def is_portable(context: PlanningContext, service: Volume, mount: Volume) -> bool:
-    """Returns whether the mount would leave the service's head together with it."""
-    on, own = mount.attachment, service.attachment
-    if not (on and own and on.head == own.head and may_need(context, service, mount)):
-        return False
-    if on.fences or on.move_target or is_refused(context, on) or is_mounting(context, mount):
-        return False
-    others = (each.attachment for each in other_services(context, service, mount))
-    return all(each and each.move_target for each in others)
+def portable_mounts(context: PlanningContext, service: Volume) -> list[Volume]:
+    """Returns the mounts that would leave the service's head together with it."""
+
+    def is_free(mount: Volume) -> bool:
+        on = mount.attachment
+        is_held = on is None or on.fences or on.move_target or is_refused(context, on)
+        return not (is_held or is_mounting(context, mount))
+
+    others = (each.attachment for each in other_services(context, service))
+    if not (_has_units(service) and all(each and each.move_target for each in others)):
+        return []
+    return list(filter(is_free, counterparts(context, service)))
 
 
 def has_warming_companion(context: PlanningContext, volume: Volume, head: NodeId) -> bool:
@@ -198,10 +204,11 @@ def companion_heads(context: PlanningContext, volume: Volume, heads: list[NodeId
     """Returns those of the heads that have companions which the volume's units may need: first
     the head that it has left, and then the others by their number of companions. A mount that
     can go anywhere with the volume does not count."""
+    portable = {each.id for each in portable_mounts(context, volume) if not _has_failures(each)}
     found = Counter(
         head
         for head in (heads if _has_units(volume) else ())
         for each in _settled_on(context, volume, head)
-        if _has_failures(each) or not is_portable(context, volume, each)
+        if each.id not in portable
     )
     return sorted(found, key=lambda head: (head != source_of_move(volume), -found[head]))

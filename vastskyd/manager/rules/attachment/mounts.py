@@ -12,9 +12,9 @@ from vastskyd.manager.rules.attachment.attach import begin_detach, update_histor
 from vastskyd.manager.rules.attachment.companions import (
     counterparts,
     is_mounting,
-    is_portable,
     may_need,
     other_services,
+    portable_mounts,
 )
 from vastskyd.manager.rules.attachment.head_choice import can_take_over
 from vastskyd.manager.rules.attachment.move_state import failed_heads, move_of
@@ -69,7 +69,11 @@ def separated_from(context: PlanningContext, volume: Volume) -> list[Volume]:
     if move_of(volume):
         return []
     apart = (e for e in _noted(context, volume) if head_of(e) != head_of(volume) and not move_of(e))
-    return [e for e in apart if may_need(context, volume, e) or volume not in _noted(context, e)]
+    return [e for e in apart if may_need(context, volume, e) or not _has_noted(e, volume)]
+
+
+def _has_noted(volume: Volume, other: Volume) -> bool:
+    return volume.attachment is not None and other.id in volume.attachment.history.companions
 
 
 def send_mounts_ahead(context: PlanningContext, volume: Volume, on: Attachment) -> bool:
@@ -77,28 +81,20 @@ def send_mounts_ahead(context: PlanningContext, volume: Volume, on: Attachment) 
     service can follow."""
     if not (on.then and on.history.fault):
         return True
-    is_done = True
-    for mount in [each for each in _noted(context, volume) if may_need(context, volume, each)]:
-        if _can_go(context, volume, mount, on.then):
-            if stopping := _stopping_services(context, volume, mount, on.head):
-                is_done = is_done and not any(_is_recent(context, each) for each in stopping)
-                continue
-            _send(context, volume, mount, on.then)
-        is_done = is_done and not _is_ahead(context, context.records.volumes[mount.id], on.then)
-    return is_done
+    portable = portable_mounts(context, volume)
+    if mounts := [each for each in portable if _can_go(context, volume, each, on.then)]:
+        present = context.node_status[on.head].volumes
+        if stopping := [each for each in other_services(context, volume) if each.id in present]:
+            return not any(_is_recent(context, each) for each in stopping)
+        for each in mounts:
+            _send(context, volume, each, on.then)
+    noted = (each for each in _noted(context, volume) if may_need(context, volume, each))
+    return not any(_is_ahead(context, each, on.then) for each in noted)
 
 
 def _can_go(context: PlanningContext, service: Volume, mount: Volume, head: NodeId) -> bool:
     is_open = head == service.moved_from or can_take_over(context, mount, head)
-    is_usable = is_open and head not in failed_heads(context, mount)
-    return is_usable and is_portable(context, service, mount)
-
-
-def _stopping_services(
-    context: PlanningContext, service: Volume, mount: Volume, head: NodeId
-) -> list[Volume]:
-    present = context.node_status[head].volumes
-    return [each for each in other_services(context, service, mount) if each.id in present]
+    return is_open and head not in failed_heads(context, mount)
 
 
 def _is_recent(context: PlanningContext, volume: Volume) -> bool:
