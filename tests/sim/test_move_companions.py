@@ -33,6 +33,7 @@ from tests.sim.served import OTHER_UNIT, UNIT, kernel_of, steps_on
 from tests.sim.shapes import simulated
 from tests.tiers import long_except
 from vastskyd.manager.rules.attachment.move_state import RETRY_PAUSES_S
+from vastskyd.manager.rules.attachment.moves import STABLE_S
 from vastskyd.model.api.views import Problem
 from vastskyd.simulator.faults import Fault, FaultKind
 
@@ -208,10 +209,11 @@ async def test_mount_that_cannot_come_along_is_reported(
     await asyncio.sleep(10)
     break_head(cluster, "link")
     await until_served(cluster, FIRST, "v", within_s=45)
-    await asyncio.sleep(60 if obstacle == "failure" else 10)
+    await asyncio.sleep(STABLE_S + 60)  # until both would be at rest
     head = SECOND if obstacle == "failure" else SOURCE
-    (problem,) = await separations(cluster)
-    assert f"{FIRST}, but files, which it may need, is mounted on {head}" in problem.message
+    problems = await separations(cluster)
+    assert len(problems) == 1
+    assert f"{FIRST}, but files, which it may need, is mounted on {head}" in problems[0].message
     steps_on(cluster, SOURCE, "files").programs.clear()
     commands = {
         "move": f"volume move files {FIRST}",
