@@ -378,6 +378,7 @@ done
 - Fix a loss of flushed writes on a fenced head, in all releases up to 0.9.0
 - Serve packaged services at their own paths, and report their restarts
 - Keep a served unit's mounts visible; see the upgrade guide's check
+- Move, snapshot and back up groups of volumes together
 - Restore backups from read-only and full targets
 - Start all volumes with any two of three hosts after a shutdown on a UPS
 - Warn of stale volumes and old managers in a recovery
