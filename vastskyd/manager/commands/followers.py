@@ -35,7 +35,7 @@ def set_follow(context: PlanningContext, request: requests.SetFollow) -> None:
 
 def _give_up_followers(context: PlanningContext, main: Volume) -> Volume:
     message = f"volume {main.name} no longer waits for its missing followers"
-    context.event(Severity.WARNING, "follow-set", main.id, message)
+    context.event(Severity.INFO, "follow-set", main.id, message)
     context.warn_always(message)
     kept = tuple(each for each in main.followed_by if each not in main.missing_followers)
     context.records.update(main, followed_by=kept, missing_followers=())

@@ -48,10 +48,10 @@ def _independent(context: PlanningContext, main: Volume, backup: FoundBackup) ->
             f" `vastskyctl volume promote {main.name} {meant[0].name}`"
         )
     new = name if found or has_rival else backup.volume
-    command = f"backup restore {backup.volume_id} {new} --from {main.origin.target} --standby"
     raise ConflictError(
         f"{problem}, which has no standby volume for this group; create one with"
-        f" `vastskyctl {command}`" + (f", or rename one to {name}" if found else "")
+        f" `vastskyctl backup restore {backup.volume_id} {new} --from {main.origin.target}"
+        " --standby`" + (f", or rename one to {name}" if found else "")
     )
 
 
