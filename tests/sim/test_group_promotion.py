@@ -1,9 +1,13 @@
 """Standby volumes join the intended group, and are not promoted apart without a word."""
 
+import asyncio
+
 import pytest
 
+from tests.sim import shapes
 from tests.sim.backups import add_target, simulated
 from tests.sim.cluster import SimCluster
+from tests.sim.fixtures import majorities
 from tests.sim.fixtures.instants import (
     MEMBERS,
     back_up,
@@ -13,6 +17,7 @@ from tests.sim.fixtures.instants import (
     labels,
     refused,
 )
+from tests.sim.fixtures.managers import settle_on
 from tests.sim.fixtures.moves import must
 
 pytestmark = pytest.mark.long
@@ -104,4 +109,17 @@ async def test_promotion_without_a_follower_needs_force(cluster: SimCluster) -> 
     await must(cluster, "backup restore db s --standby")
     await must(cluster, "volume delete s-wal --yes")
     await refused(cluster, "volume promote s --no-update", "lacks 1 of the followers")
+    assert "lacks 1 of" in await must(cluster, "volume promote s --no-update --force")
+
+
+@shapes.simulated(majorities.three_hosts)
+async def test_promotion_is_checked_and_forced_while_a_manager_is_down(cluster: SimCluster) -> None:
+    await settle_on(cluster, "n1", "n2", "n3")
+    await backed_up_group(cluster)
+    await must(cluster, "backup restore db s --standby")
+    await must(cluster, "volume delete s-wal --yes")
+    await majorities.copied(cluster, "n3")
+    majorities.power_cut(cluster, cluster.manager)
+    await asyncio.sleep(60)
+    await refused(cluster, "volume promote s --no-update", "--force")
     assert "lacks 1 of" in await must(cluster, "volume promote s --no-update --force")

@@ -16,7 +16,6 @@ from vastskyd.manager.features.backups.groups import (
     followers_note,
     group_tasks,
     led_tasks,
-    supports_groups,
 )
 from vastskyd.manager.features.backups.restores import (
     create_restored_followers,
@@ -356,10 +355,7 @@ def _restored(context: PlanningContext, task: BackupTask, status: RunStatus) -> 
     original = owner_of(context.records, backup.volume_id)
     if task.origin or task.work.update:
         volume = with_origin(volume, backup=backup.name, backup_id=backup.id, made_s=backup.made_s)
-        if supports_groups(context):
-            volume = with_origin(
-                volume, main_id=backup.follows, follower_count=len(backup.followers)
-            )
+        volume = with_origin(volume, main_id=backup.follows, follower_count=len(backup.followers))
         task = msgspec.structs.replace(task, origin=volume.origin)
         copied = format_size(status.done_bytes)
         outcome = f"a standby of backup {backup.name}{followers}; {copied} copied"
