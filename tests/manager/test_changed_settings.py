@@ -10,7 +10,7 @@ from vastskyd.model.volume_fields import VOLUME_FIELDS, Kept
 # The size is described as `usable_bytes`. The others are state, which users do not set.
 NOT_DESCRIBED = {
     "size_bytes", "applied", "created_s", "home", "identity", "last_use", "lost_standby",
-    "scrub_failed_s", "scrubbed", "followed_by", "missing_followers", "copy_of",
+    "scrub_failed_s", "scrubbed", "followed_by", "missing_followers", "copy_of", "given_up",
 }  # fmt: skip
 
 

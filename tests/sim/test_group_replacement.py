@@ -86,3 +86,28 @@ async def test_one_command_undoes_the_replacement(cluster: SimCluster) -> None:
     assert (await cluster.volume(db)).followers == (wal,)
     assert "warning" not in await must(cluster, f"volume replace db {db}")
     assert await commits(cluster) == [2, 2]
+
+
+@simulated()
+async def test_restored_group_replaces_another_group_by_name(cluster: SimCluster) -> None:
+    await backed_up_group(cluster)
+    await must(cluster, "backup restore db stage --follower wal=log")
+    former = f"replaced-{cluster.state_of('stage').id}"
+    await back_up(cluster, 2)
+    await must(cluster, "backup restore db r --follower wal=r-log")
+    await commit(cluster, 3)
+    await must(cluster, "volume replace stage r")
+    assert await commits(cluster, ("stage", "log", "db", "wal")) == [2, 2, 3, 3]
+    await must(cluster, "volume detach stage")
+    await must(cluster, f"volume replace stage {former}")
+    assert await commits(cluster, ("stage", "log")) == [1, 1]
+
+
+@simulated()
+async def test_hint_takes_no_follower_from_another_group(cluster: SimCluster) -> None:
+    await backed_up_group(cluster)
+    await must(cluster, "backup restore db r")
+    await join(cluster, "other", "", thin=True)
+    await must(cluster, "volume set wal --follow other")
+    await cluster.detach("db")
+    assert "--follow" not in await refused(cluster, "volume replace db r", "has the data of wal")

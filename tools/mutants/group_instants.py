@@ -5,6 +5,7 @@ from tools.mutants.mutant import mutant
 _SNAPSHOTS = "tests/sim/test_group_snapshots.py"
 _BACKUPS = "tests/sim/test_group_backups.py"
 _STANDBYS = "tests/sim/test_group_standbys.py"
+_MISSING = "tests/sim/test_missing_followers.py"
 _FEATURE = "vastskyd/manager/features/backups"
 
 MUTANTS = (
@@ -133,5 +134,26 @@ MUTANTS = (
         "vastskyd/manager/rules/pools/thin_pools.py",
         ("own_time(volume, made_s)", "made_s"),
         "tests/sim/test_group_schedules.py::test_independent_snapshots_are_no_instant_despite_a_wrong_clock",
+    ),
+    mutant(
+        "instant-without-missing-follower",
+        "a main volume is rolled back without its missing follower",
+        "vastskyd/manager/features/groups/guards.py",
+        ("if volume.missing_followers:", "if False:"),
+        f"{_MISSING}::test_commands_for_the_group_are_refused",
+    ),
+    mutant(
+        "instant-rejoined-by-lost-follower",
+        "a follower that was given up rejoins with data of another time",
+        "vastskyd/manager/rebuild/groups.py",
+        ("if volume.repository in main.given_up:", "if False:"),
+        f"{_MISSING}::test_follower_that_was_given_up_does_not_rejoin",
+    ),
+    mutant(
+        "instant-replaced-without-missing-follower",
+        "a replacement gives up a missing follower of which it has no copy",
+        f"{_FEATURE}/replacement.py",
+        ("    _check_missing(old, new, followers)\n", ""),
+        f"{_MISSING}::test_replacement_without_the_missing_follower_is_refused",
     ),
 )

@@ -103,4 +103,5 @@ VOLUME_FIELDS: Final = {
     "copy_of": VolumeField(8, Kept.COMPACTED, stored=True),
     "followed_by": VolumeField(8, Kept.ALWAYS, stored=True),
     "missing_followers": VolumeField(8, Kept.ALWAYS),
+    "given_up": VolumeField(8, Kept.ALWAYS, stored=True),
 }

@@ -8,6 +8,7 @@ from vastskyd.manager.state.groups.combinations import group_error, main_name
 from vastskyd.manager.state.groups.members import destination_of, main_of
 from vastskyd.manager.state.support import check_cluster
 from vastskyd.model.api import requests
+from vastskyd.model.cluster.pools import GROUP_MAX
 from vastskyd.model.cluster.records import Severity, Volume
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.state.capabilities import Capability
@@ -18,7 +19,8 @@ def set_follow(context: PlanningContext, request: requests.SetFollow) -> None:
     volume = context.records.volume(request.volume)
     main = context.records.volume(request.main) if request.main else None
     if main is None and volume.missing_followers:
-        volume = _give_up_followers(context, volume)
+        volume = give_up_followers(context, volume)
+        context.warn_always(_no_longer_waits(volume))
     if volume.follows == (main.repository if main else ""):
         return
     _warn_of_units(context, volume)
@@ -33,12 +35,16 @@ def set_follow(context: PlanningContext, request: requests.SetFollow) -> None:
     context.event(Severity.INFO, "follow-set", volume.id, message)
 
 
-def _give_up_followers(context: PlanningContext, main: Volume) -> Volume:
-    message = f"volume {main.name} no longer waits for its missing followers"
-    context.event(Severity.INFO, "follow-set", main.id, message)
-    context.warn_always(message)
+def _no_longer_waits(main: Volume) -> str:
+    return f"volume {main.name} no longer waits for its missing followers"
+
+
+def give_up_followers(context: PlanningContext, main: Volume) -> Volume:
+    """Remembers them, because their own disks still say that they follow the volume."""
+    context.event(Severity.INFO, "follow-set", main.id, _no_longer_waits(main))
     kept = tuple(each for each in main.followed_by if each not in main.missing_followers)
-    context.records.update(main, followed_by=kept, missing_followers=())
+    given_up = (*main.given_up, *main.missing_followers)[-GROUP_MAX:]
+    context.records.update(main, followed_by=kept, missing_followers=(), given_up=given_up)
     return context.records.volumes[main.id]
 
 

@@ -25,7 +25,13 @@ def settle_groups(records: Transaction, returned: Collection[VolumeId] = ()) -> 
         main = main_of(records, volume)
         if main is None:
             continue
-        if error := group_error(records, volume, main):
+        if volume.repository in main.given_up:
+            records.update(volume, follows="")
+            yield (
+                f"volume {volume.name} no longer follows {main.name}: it was given up while it was"
+                " missing, so its data may be of another time"
+            )
+        elif error := group_error(records, volume, main):
             records.update(volume, follows="")
             yield f"volume {volume.name} no longer follows {main.name}: {error.message}"
         elif volume.standby != main.standby:

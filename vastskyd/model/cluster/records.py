@@ -523,6 +523,8 @@ class Volume(SparseRecord):
     """The identities of its followers, so that a recovery notices a missing one."""
     missing_followers: tuple[VolumeId, ...] = ()
     """Those of them that a recovery has not found. Its units do not start without them."""
+    given_up: tuple[VolumeId, ...] = ()
+    """The identities of missing followers that must not rejoin when they return."""
 
     @property
     def repository(self) -> VolumeId:

@@ -110,10 +110,8 @@ def _snapshot_of(client: Client, name: str) -> Iterator[str]:
         yield name
         return
     snapshot = f"export-{os.urandom(4).hex()}"
-    view = ask_volume(client, name)
-    alone = bool(view.follows or view.followers)
     try:
-        run_quietly(client, requests.CreateSnapshot(volume=name, name=snapshot, alone=alone))
+        run_quietly(client, requests.CreateSnapshot(volume=name, name=snapshot, alone=True))
         yield f"{name}@{snapshot}"
     finally:
         with suppress(NotFoundError):

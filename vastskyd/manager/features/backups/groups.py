@@ -102,8 +102,8 @@ def copied_member(context: PlanningContext, origin: Origin | None) -> VolumeId:
     if origin is None or origin.alone:
         return VolumeId("")
     original = owner_of(context.records, origin.volume_id)
-    is_member = origin.follows or (original and followers_of(context.records, original))
-    return VolumeId(origin.volume_id if is_member else "")
+    is_main = original and (original.missing_followers or followers_of(context.records, original))
+    return VolumeId(origin.volume_id if origin.follows or is_main else "")
 
 
 def followers_note(names: Sequence[str]) -> str:

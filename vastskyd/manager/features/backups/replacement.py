@@ -4,13 +4,17 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
-from vastskyd.manager.commands.followers import as_follower
+from vastskyd.manager.commands.followers import as_follower, give_up_followers
 from vastskyd.manager.commands.settings import check_volume
 from vastskyd.manager.rules.deletion import check_deletion
 from vastskyd.manager.rules.legs.bad_sectors import lost_note
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.groups.combinations import leave_command, main_name
-from vastskyd.manager.state.groups.members import followers_of, members_of
+from vastskyd.manager.state.groups.combinations import (
+    leave_command,
+    main_name,
+    missing_followers_hint,
+)
+from vastskyd.manager.state.groups.members import followers_of, main_of, members_of
 from vastskyd.manager.state.identities import inherited_plans, owner_of
 from vastskyd.manager.state.new_ids import new_volume_id
 from vastskyd.manager.state.pools import is_thin
@@ -22,6 +26,7 @@ from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import Severity, Volume
 from vastskyd.model.cluster.volume_settings import BACKED_UP, KEPT_BY_REPLACEMENT, values_of
 from vastskyd.model.errors import BusyError, ConflictError, InvalidError
+from vastskyd.model.ids import VolumeId
 from vastskyd.model.units import MIB
 
 
@@ -30,6 +35,9 @@ def replace_volume(context: PlanningContext, request: ReplaceVolume) -> None:
     records = context.records
     old, new = map(records.volume, request.named_volumes())
     followers = followers_of(records, new) if old.id != new.id else []
+    _check_missing(old, new, followers)
+    if missing := old.missing_followers:
+        old = give_up_followers(context, old)
     is_whole = bool(followers) or new.copy_of == old.repository
     pairs = _pair_followers(context, old, new, followers) if is_whole else []
     for each in pairs:
@@ -42,22 +50,48 @@ def replace_volume(context: PlanningContext, request: ReplaceVolume) -> None:
     for former, _ in pairs:  # they stay a group, so that one request undoes the replacement
         members = {"follows": former_main.repository, "copy_of": former.repository}
         records.update(records.volumes[former.id], **members)
+    if pairs:
+        records.update(former_main, copy_of=old.repository)
     if not followers:
         context.warnings.extend(_group_notes(context, heir, new))
     for follower in followers:
         if records.volumes[follower.id].follows == new.repository:  # it had no counterpart
-            records.put(as_follower(context, replace(follower, follows=""), heir))
-            context.warn_always(
-                f"volume {follower.name} replaces no volume, and follows {heir.name} under its own"
-                " name; check that the application uses it"
-            )
+            records.put(as_follower(context, replace(follower, follows="", copy_of=""), heir))
+            context.warn_always(_joining_note(follower, heir, missing))
+
+
+def _joining_note(follower: Volume, heir: Volume, missing: tuple[VolumeId, ...]) -> str:
+    if follower.copy_of in missing:
+        return (
+            f"volume {follower.name} takes the place of a missing follower of {heir.name}; give it"
+            f" that volume's name and mount before you attach {heir.name}"
+        )
+    return (
+        f"volume {follower.name} replaces no volume, and follows {heir.name} under its own"
+        " name; check that the application uses it"
+    )
+
+
+def _check_missing(old: Volume, new: Volume, followers: list[Volume]) -> None:
+    """A follower that a recovery has missed would return with data of another time."""
+    if new.missing_followers:
+        raise ConflictError(
+            f"volume {new.name} is missing {len(new.missing_followers)} of its followers",
+            hint=missing_followers_hint(new),
+        )
+    if left := set(old.missing_followers).difference(each.copy_of for each in followers):
+        raise ConflictError(
+            f"{new.name} has no replacement for {len(left)} of the missing followers of {old.name}",
+            hint=missing_followers_hint(old),
+        )
 
 
 def _pair_followers(
     context: PlanningContext, old: Volume, new: Volume, followers: list[Volume]
 ) -> list[tuple[Volume, Volume]]:
     """Returns each follower of the old volume with its replacement: the one that was restored from
-    it, or else the one that is named as by a restore."""
+    it, or else the one that is named as by a restore. For a copy of another group, only the names
+    count."""
     if old.follows and followers:
         raise ConflictError(
             f"volume {new.name} is followed by {list_names(each.name for each in followers)}, and"
@@ -66,17 +100,13 @@ def _pair_followers(
         )
     originals = followers_of(context.records, old)
     by_name, by_identity = {}, dict[str, Volume]()
+    is_own = new.copy_of in ("", old.repository)
     for each in followers:
-        source = owner_of(context.records, each.copy_of) if each.copy_of else None
+        source = owner_of(context.records, each.copy_of) if is_own and each.copy_of else None
         if source is None:
             by_name[each.name.removeprefix(f"{new.name}-")] = each
         elif source.follows != old.repository:
-            raise ConflictError(
-                f"volume {each.name} has the data of {source.name}, which does not follow"
-                f" {old.name}",
-                hint=f"to replace it too: `vastskyctl volume set {source.name} --follow"
-                f" {old.name}`; to keep its data, which is of another time: {leave_command(each)}",
-            )
+            raise _departed_error(old, source, each)
         else:
             by_identity[source.id] = each
     pairs = []
@@ -92,6 +122,15 @@ def _pair_followers(
     return pairs
 
 
+def _departed_error(old: Volume, source: Volume, copy: Volume) -> ConflictError:
+    hint = f"to keep its data, which is of another time: {leave_command(copy)}"
+    if not source.follows:  # otherwise the command would take it from another group
+        join = f"vastskyctl volume set {source.name} --follow {old.name}"
+        hint = f"to replace it too: `{join}`; {hint}"
+    message = f"volume {copy.name} has the data of {source.name}, which does not follow {old.name}"
+    return ConflictError(message, hint=hint)
+
+
 def _replace(context: PlanningContext, old: Volume, new: Volume) -> Volume:
     _check(context, old, new)
     check_name_free(context, name := f"replaced-{old.id}")
@@ -101,7 +140,7 @@ def _replace(context: PlanningContext, old: Volume, new: Volume) -> Volume:
     for extension in context.extensions:
         extension.on_deleted(context, new)  # its own backups remain under its former identity
     stopped = replace(old, name=name, serving=None, schedule=None, backups=(), follows="")
-    context.records.update(stopped, identity=new_volume_id(context), missing_followers=())
+    context.records.update(stopped, identity=new_volume_id(context), given_up=())
     heir = context.records.update(heir, copy_of="")
     if new.lost_ranges:
         context.warn_always(lost_note(replace(new, name=old.name)))
@@ -133,7 +172,10 @@ def _group_notes(context: PlanningContext, heir: Volume, new: Volume) -> Iterato
     records = context.records
     if new.follows and new.follows != heir.follows:
         yield f"volume {new.name} no longer follows {main_name(records, new)}"
-    if others := [each.name for each in members_of(records, heir) if each.id != heir.id]:
+    others = [each.name for each in members_of(records, heir) if each.id != heir.id]
+    if heir.follows and main_of(records, heir) is None:
+        others.append(main_name(records, heir))
+    if others:
         yield (
             f"volume {heir.name} forms a group with {list_names(others)}; all members must have"
             " data of the same time before the group is attached"

@@ -3,26 +3,52 @@
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.groups.combinations import (
     leave_command,
+    missing_followers_hint,
 )
 from vastskyd.manager.state.groups.members import (
     destination_of,
     followers_of,
+    is_follower,
     main_of,
 )
 from vastskyd.manager.state.services import how_to_detach
 from vastskyd.model.api import requests as r
+from vastskyd.model.api.classification import covers_followers
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.errors import BusyError, ConflictError
 
 
 def check_request(context: PlanningContext, request: r.ChangeRequest) -> None:
     records = context.records
+    if isinstance(request, r.CreateSnapshotGroup):
+        for each in filter(None, map(records.find_volume, request.volumes)):
+            _check_complete(context, request, each)
     if (volume := records.find_volume(getattr(request, "volume", ""))) is None:
         return
+    _check_complete(context, request, volume)
     if main := main_of(records, volume):
         _check_follower(request, volume, main)
     elif followers := followers_of(records, volume):
         _check_main(context, request, volume, followers)
+
+
+def _check_complete(context: PlanningContext, request: r.ChangeRequest, volume: Volume) -> None:
+    """Refuses to take the members that a recovery has found for the whole group."""
+    instants = r.CreateSnapshot | r.CreateSnapshotGroup | r.RollBackVolume | r.CreateBackup
+    if not (isinstance(request, instants) and covers_followers(request)):
+        return
+    alone = "; or use --alone" if isinstance(request, r.CreateSnapshot | r.RollBackVolume) else ""
+    if volume.missing_followers:
+        raise ConflictError(
+            f"volume {volume.name} is missing {len(volume.missing_followers)} of its followers",
+            hint=missing_followers_hint(volume) + alone,
+        )
+    lacks_main = is_follower(volume) and main_of(context.records, volume) is None
+    if lacks_main and isinstance(request, r.RollBackVolume):
+        raise ConflictError(
+            f"volume {volume.name} follows a missing volume, which would not be rolled back",
+            hint=f"bring its hosts or disks back, or run {leave_command(volume)}{alone}",
+        )
 
 
 def _check_follower(request: r.ChangeRequest, volume: Volume, main: Volume) -> None:

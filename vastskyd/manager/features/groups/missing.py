@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from msgspec.structs import replace
 
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.groups.combinations import missing_followers_hint
 from vastskyd.manager.state.groups.members import followers_of, unknown_volumes
 from vastskyd.model.api.problems import ProblemKind
 from vastskyd.model.api.views import Problem, SubjectType
@@ -28,7 +29,8 @@ def _with_present_followers(context: PlanningContext, volume: Volume) -> Volume:
     missing = unknown_volumes(context.records, volume.missing_followers)
     present = (each.repository for each in followers_of(context.records, volume))
     identities = tuple(sorted({*present, *missing}))
-    return replace(volume, followed_by=identities, missing_followers=missing)
+    given_up = tuple(each for each in volume.given_up if each not in identities)
+    return replace(volume, followed_by=identities, missing_followers=missing, given_up=given_up)
 
 
 def problems(context: PlanningContext) -> Iterator[Problem]:
@@ -39,6 +41,5 @@ def problems(context: PlanningContext) -> Iterator[Problem]:
             ProblemKind.FOLLOWER_MISSING,
             message=f"volume {main.name} is missing {len(main.missing_followers)} of its"
             " followers, so it starts no units, and no scheduled snapshots or backups",
-            hint="bring their hosts or disks back; if they are lost, give them up with"
-            f" `vastskyctl volume set {main.name} --no-follow`",
+            hint=missing_followers_hint(main),
         ).concerning(SubjectType.VOLUME, main.id, main.name)

@@ -49,6 +49,13 @@ def exclusion_of(volume: Volume) -> Exclusion | None:
     return _EXCLUDED_SERVICES.get(volume.serving.kind) if volume.serving else None
 
 
+def missing_followers_hint(main: Volume) -> str:
+    return (
+        "bring their hosts or disks back; if they are lost, give them up with"
+        f" `vastskyctl volume set {main.name} --no-follow`"
+    )
+
+
 def leave_command(follower: Volume) -> str:
     return f"`vastskyctl volume set {follower.name} --no-follow`"
 
