@@ -15,6 +15,7 @@ from tests.sim.fixtures.instants import (
     snapshots,
 )
 from tests.sim.fixtures.moves import must
+from vastskyd.model.api.requests import CreateSnapshot
 from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT
 
 pytestmark = pytest.mark.long
@@ -68,6 +69,20 @@ async def test_incomplete_follower_is_reported_by_the_schedule(cluster: SimClust
     await must(cluster, f"volume set wal --remove-label {INCOMPLETE_IMPORT}")
     await cluster.until("there is one", 30, lambda: snapshots(cluster, "wal"))
     assert not (await cluster.status()).worst_problems
+
+
+@simulated()
+async def test_snapshot_is_not_dated_before_its_request(cluster: SimCluster) -> None:
+    cluster.world.hosts[cluster.manager].skew_s = 5.0
+    await join(cluster, "db", "", thin=True)
+    await cluster.start_job(CreateSnapshot(volume="db", name="one"))
+    (requested,) = cluster.state_of("db").pool.snapshots
+    await cluster.until("it has a time", 30, lambda: made_s(cluster) != requested.made_s)
+    assert made_s(cluster) > requested.made_s
+
+
+def made_s(cluster: SimCluster) -> float:
+    return cluster.state_of("db").pool.snapshots[0].made_s
 
 
 @pytest.mark.parametrize("skew_s", [-5.0, 5.0])

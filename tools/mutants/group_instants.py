@@ -132,7 +132,7 @@ MUTANTS = (
         "instant-matched-by-estimate",
         "a wrong clock makes independent snapshots count as one instant",
         "vastskyd/manager/rules/pools/thin_pools.py",
-        ("own_time(volume, made_s)", "made_s"),
+        ("own_time(volume, made_s, snapshot.made_s)", "made_s"),
         "tests/sim/test_group_schedules.py::test_independent_snapshots_are_no_instant_despite_a_wrong_clock",
     ),
     mutant(

@@ -229,7 +229,7 @@ def _follow_snapshot(
     if is_fixed or (report is not None and report.step >= snapshot.device):
         made_s = _time_of(context, snapshot, report)
         if not is_fixed and made_s in (snapshot.made_s, context.wall_s):  # shared by a whole pass
-            made_s = own_time(volume, made_s)
+            made_s = own_time(volume, made_s, snapshot.made_s)
         _complete(context, volume, snapshot, made_s)
         _apply_schedule(context, volume, snapshot)
     elif error := _space_error(context, volume, snapshot):

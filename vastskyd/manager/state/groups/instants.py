@@ -27,10 +27,11 @@ def counterpart(volume: Volume, snapshot: Snapshot) -> Snapshot | None:
     return found if found is not None and found.made_s == snapshot.made_s else None
 
 
-def own_time(volume: Volume, estimate_s: float) -> float:
-    """Returns a time just before the estimate, so that independent snapshots with the same name and
-    estimate are not taken for counterparts."""
-    return estimate_s - zlib.crc32(volume.id.encode()) % _OFFSETS * _OFFSET_S
+def own_time(volume: Volume, estimate_s: float, requested_s: float) -> float:
+    """Returns a time near the estimate, so that independent snapshots with the same name and
+    estimate are not taken for counterparts. It is never before the request."""
+    offset_s = zlib.crc32(volume.id.encode()) % _OFFSETS * _OFFSET_S
+    return estimate_s - offset_s if estimate_s - offset_s >= requested_s else requested_s + offset_s
 
 
 def of_instant(members: list[Volume], snapshot: Snapshot) -> list[tuple[Volume, Snapshot]]:
