@@ -123,3 +123,18 @@ async def test_promotion_is_checked_and_forced_while_a_manager_is_down(cluster: 
     await asyncio.sleep(60)
     await refused(cluster, "volume promote s --no-update", "--force")
     assert "lacks 1 of" in await must(cluster, "volume promote s --no-update --force")
+
+
+@shapes.simulated(majorities.three_hosts)
+async def test_a_group_is_restored_while_a_manager_is_down(cluster: SimCluster) -> None:
+    """The new leader has no report from the host, which says nothing about its release."""
+    await settle_on(cluster, "n1", "n2", "n3")
+    await backed_up_group(cluster)
+    await must(cluster, "volume detach db")
+    await must(cluster, "volume delete db wal --yes")
+    await majorities.copied(cluster, "n3")
+    majorities.power_cut(cluster, cluster.manager)
+    await asyncio.sleep(60)
+    await must(cluster, "backup restore db s --standby")
+    await must(cluster, "volume promote s")
+    assert cluster.state_of("s-wal").follows == cluster.state_of("s").repository

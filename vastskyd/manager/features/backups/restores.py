@@ -26,7 +26,7 @@ from vastskyd.manager.state.space.geometry import count_domains, substitutes
 from vastskyd.manager.state.space.new_segments import place_widest
 from vastskyd.manager.state.space.placement import PlacementPolicy
 from vastskyd.manager.state.space.sector_sizes import common_sector_bytes
-from vastskyd.manager.state.support import all_managers, check_cluster, check_online_hosts
+from vastskyd.manager.state.support import check_cluster, check_online_hosts
 from vastskyd.manager.state.volumes import add_volume, check_name_free, new_volume
 from vastskyd.model.cluster.backups import BackedUpVolume, BackupTask, Operation, Origin
 from vastskyd.model.cluster.jobs import JobKind
@@ -129,7 +129,7 @@ def create_restored_followers(
 
 def _check_hosts(context: PlanningContext) -> None:
     try:
-        check_cluster(context, Capability.FOLLOWERS, "restoring a group", all_managers(context))
+        check_cluster(context, Capability.FOLLOWERS, "restoring a group")
     except VastskyError as error:
         hint = f"{error.hint}; or restore each member with @TIME and --alone"
         raise ConflictError(error.message, hint=hint) from error
