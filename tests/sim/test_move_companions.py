@@ -7,12 +7,14 @@ import pytest
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.applications import (
     WEB_ADDRESS,
+    UnitFaults,
     WebSite,
     add_mount,
     break_member,
     serving_head,
     until_served,
 )
+from tests.sim.fixtures.groups import array_fault, watched_members  # noqa: F401
 from tests.sim.fixtures.hosts import maintain, skip
 from tests.sim.fixtures.moves import (
     FIRST,
@@ -32,10 +34,12 @@ from tests.sim.fixtures.moves import (
 from tests.sim.served import OTHER_UNIT, UNIT, kernel_of, steps_on
 from tests.sim.shapes import simulated
 from tests.tiers import long_except
+from vastskyd.manager.rules.attachment.companions import WARM_UP_S
 from vastskyd.manager.rules.attachment.move_state import RETRY_PAUSES_S
 from vastskyd.manager.rules.attachment.moves import STABLE_S
 from vastskyd.model.api.views import Problem
 from vastskyd.simulator.faults import Fault, FaultKind
+from vastskyd.simulator.kernel.blocks import ServedSteps
 
 ALL_HEADS = f"--standby {SOURCE} {STANDBY}"
 
@@ -188,6 +192,87 @@ async def test_service_that_fails_everywhere_returns_with_its_mount(cluster: Sim
     await until_served(cluster, SOURCE, "v", "files", within_s=70)
 
 
+@pytest.mark.long
+@simulated(three_hosts)
+async def test_later_rounds_leave_the_mount_in_place(cluster: SimCluster) -> None:
+    await start(cluster, "service")
+    await add_mount(cluster, "files")
+    await asyncio.sleep(10)
+    break_unit(cluster, *HEADS)
+    await asyncio.sleep(200)
+    epoch = cluster.state_of("files").epoch
+    await skip(cluster, RETRY_PAUSES_S[0])
+    assert cluster.owner("v") != SOURCE
+    kernel_of(cluster, SOURCE).broken_units.clear()
+    await until_served(cluster, SOURCE, "v", "files", within_s=90)
+    assert cluster.state_of("files").epoch == epoch
+
+
+async def start_with_slow_mount(cluster: SimCluster, check_s: float) -> None:
+    await start(cluster, "service")
+    await add_mount(cluster, "files")
+    await asyncio.sleep(10)
+    kernel, until_s = kernel_of(cluster, FIRST), asyncio.get_running_loop().time() + check_s
+    kernel.service_start_s = 0.1
+    kernel.steps[cluster.state_of("files").id] = ServedSteps(starting_until_s=until_s)
+
+
+@pytest.mark.long
+@simulated(three_hosts)
+async def test_slow_mount_holds_no_service_on_a_broken_head(cluster: SimCluster) -> None:
+    await start_with_slow_mount(cluster, 600)
+    break_unit(cluster, FIRST)
+    cluster.world.power_cut(SOURCE)
+    await until_served(cluster, SECOND, "v", within_s=45)
+    assert (cluster.owner("files"), serving_head(cluster, "files")) == (FIRST, "")
+
+
+@pytest.mark.long
+@simulated(three_hosts)
+async def test_failed_maintenance_interrupts_no_file_system_check(
+    cluster: SimCluster,
+) -> None:
+    await start_with_slow_mount(cluster, 600)
+    break_unit(cluster, FIRST, SECOND)
+    await cluster.start_job(maintain(SOURCE))
+    await cluster.until("it leaves", 10, lambda: cluster.owner("v") == FIRST)
+    await until_served(cluster, SOURCE, "v", within_s=WARM_UP_S + 10)
+    assert (cluster.owner("files"), serving_head(cluster, "files")) == (FIRST, "")
+
+
+@pytest.mark.long
+@simulated(three_hosts)
+async def test_wait_for_a_journal_replay_is_bounded(cluster: SimCluster) -> None:
+    await add_mount(cluster, "v", f"--unit {UNIT}", f"--standby {FIRST}")
+    await add_mount(cluster, "files", standby=f"--standby {FIRST}")
+    await asyncio.sleep(10)
+    array_fault(cluster, FIRST, "files", Fault(FaultKind.DELAY, 600))
+    break_unit(cluster, FIRST)
+    await cluster.start_job(maintain(SOURCE))
+    await cluster.until(
+        "it returns", WARM_UP_S + 20, lambda: cluster.state_of("v").attachment.then == SOURCE
+    )
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("cause", "check_s"), [("crash", 55), ("maintenance", 200)])
+@simulated(three_hosts)
+async def test_service_ends_beside_a_slow_mount_that_it_needs(
+    cluster: SimCluster, cause: str, check_s: float
+) -> None:
+    def lacks_mount(head: str) -> UnitFaults:
+        return UnitFaults(lambda unit: unit == UNIT and serving_head(cluster, "files") != head)
+
+    await start_with_slow_mount(cluster, check_s)
+    for head in HEADS:
+        kernel_of(cluster, head).broken_units = lacks_mount(head)
+    if cause == "crash":
+        cluster.world.power_cut(SOURCE)
+    else:
+        await cluster.start_job(maintain(SOURCE))
+    await until_served(cluster, FIRST, "v", "files", within_s=check_s + 70)
+
+
 @pytest.mark.parametrize(
     ("obstacle", "remedy"),
     long_except(
@@ -214,6 +299,8 @@ async def test_mount_that_cannot_come_along_is_reported(
     problems = await separations(cluster)
     assert len(problems) == 1
     assert f"{FIRST}, but files, which it may need, is mounted on {head}" in problems[0].message
+    assert "otherwise only move it" in problems[0].hint
+    assert (f"web may need it on {SOURCE}" in problems[0].hint) == (obstacle == "service")
     steps_on(cluster, SOURCE, "files").programs.clear()
     commands = {
         "move": f"volume move files {FIRST}",

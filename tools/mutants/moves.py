@@ -73,6 +73,13 @@ MUTANTS = (
         f"{_COMPANIONS}service_starts_after_the_mount_that_it_takes_along[link]",
     ),
     mutant(
+        "move-drags-mount-in-every-round",
+        "a service that fails everywhere interrupts a healthy mount in every round",
+        "vastskyd/manager/rules/attachment/mounts.py",
+        (" or _is_later_round(context, on):", ":"),
+        f"{_COMPANIONS}later_rounds_leave_the_mount_in_place",
+    ),
+    mutant(
         "move-hides-separation",
         "status is ok although a service has left a mount that it may need",
         "vastskyd/manager/rules/rest.py",

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from vastskyd.manager.rules.attachment.companions import may_need
+from vastskyd.manager.rules.attachment.companions import counterparts, may_need
 from vastskyd.manager.rules.attachment.mounts import separated_from
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.groups.heads import head_of, name_to_move
@@ -26,10 +26,22 @@ def _separations(context: PlanningContext, volume: Volume) -> Iterator[Problem]:
         ProblemKind.SERVICE_SEPARATED,
         message=f"volume {service.name} runs on {head_of(service)}, but {mount.name}, which it may"
         f" need, is mounted on {head_of(mount)}{more if others[1:] else ''}",
-        hint=f"if it does, run `vastskyctl volume move {mount.name} {head_of(service)}` and"
-        f" `vastskyctl volume set {mount.name} --follow {service.name}`; otherwise give"
-        f" {mount.name} other standby heads",
+        hint=_separation_hint(context, service, mount),
     ).concerning(SubjectType.VOLUME, volume.id, volume.name)
+
+
+def _separation_hint(context: PlanningContext, service: Volume, mount: Volume) -> str:
+    hint = (
+        f"if it does, run `vastskyctl volume move {mount.name} {head_of(service)}` and"
+        f" `vastskyctl volume set {mount.name} --follow {service.name}`; otherwise only move it,"
+        " or give it other standby heads"
+    )
+    if staying := [each.name for each in counterparts(context, mount)]:
+        hint += (
+            f". Check first: {list_names(staying)} may need it on {head_of(mount)}, and would"
+            " keep running without it"
+        )
+    return hint
 
 
 def service_problems(context: PlanningContext, volume: Volume) -> Iterator[Problem]:

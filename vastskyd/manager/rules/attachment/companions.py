@@ -16,7 +16,7 @@ from vastskyd.manager.rules.attachment.move_state import failed_attempt, is_refu
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.groups.members import members_of
 from vastskyd.manager.state.leg_status import volume_status
-from vastskyd.manager.state.services import mount_problem
+from vastskyd.manager.state.services import mount_problem, service_report
 from vastskyd.manager.state.uses import is_ending
 from vastskyd.model.cluster.records import Attachment, Volume
 from vastskyd.model.ids import NodeId
@@ -156,16 +156,11 @@ def counterparts(context: PlanningContext, volume: Volume) -> list[Volume]:
 
 
 def is_mounting(context: PlanningContext, volume: Volume) -> bool:
-    """Returns whether the volume is arriving without an error, perhaps in a file system check."""
-    on = volume.attachment
+    """Returns whether the volume is arriving without a failure. A long file system check is
+    reported as an error, but continues."""
+    on, report = volume.attachment, service_report(context, volume)
     is_arriving = on and on.is_in_transit and not (on.move_target or failed_attempt(on))
-    return bool(is_arriving) and not _has_error(context, volume)
-
-
-def awaits_mount(context: PlanningContext, volume: Volume) -> bool:
-    """Returns whether a companion that the volume's units may need has yet to be mounted."""
-    found = counterparts(context, volume) if _has_units(volume) else ()
-    return any(is_mounting(context, each) for each in found)
+    return bool(is_arriving and ((report and report.starting) or not _has_error(context, volume)))
 
 
 def other_services(context: PlanningContext, service: Volume) -> list[Volume]:
@@ -197,7 +192,7 @@ def has_warming_companion(context: PlanningContext, volume: Volume, head: NodeId
 def _is_warming(context: PlanningContext, volume: Volume) -> bool:
     on = volume.attachment
     is_recent = on is not None and not has_passed(WARM_UP_S, on.since_s, context.wall_s)
-    return _is_in_transit(volume) or (is_recent and _has_units(volume))
+    return is_recent and (_is_in_transit(volume) or _has_units(volume))
 
 
 def companion_heads(context: PlanningContext, volume: Volume, heads: list[NodeId]) -> list[NodeId]:

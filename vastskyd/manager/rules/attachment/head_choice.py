@@ -8,7 +8,6 @@ from itertools import chain
 
 from vastskyd.manager.rules.attachment.companions import (
     application_attachment,
-    awaits_mount,
     companion_heads,
     dependent_services,
     has_warming_companion,
@@ -236,8 +235,6 @@ def _resting_head(context: PlanningContext, volume: Volume, on: Attachment) -> N
 def awaits_companions(context: PlanningContext, volume: Volume) -> bool:
     """Returns whether it is too early to count the failure of the volume's units. Beside a
     companion that has just started, they try other standby heads, but undo no maintenance."""
-    if awaits_mount(context, volume):
-        return True
     source = context.records.nodes.get(volume.moved_from) if volume.moved_from else None
     if not (source and source.maintenance and volume.attachment):
         return False

@@ -17,7 +17,7 @@ from vastskyd.manager.rules.attachment.companions import (
     portable_mounts,
 )
 from vastskyd.manager.rules.attachment.head_choice import can_take_over
-from vastskyd.manager.rules.attachment.move_state import failed_heads, move_of
+from vastskyd.manager.rules.attachment.move_state import RETRY_PAUSES_S, failed_heads, move_of
 from vastskyd.manager.rules.hosts.maintenance import keep_on
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.groups.heads import head_of
@@ -79,7 +79,7 @@ def _has_noted(volume: Volume, other: Volume) -> bool:
 def send_mounts_ahead(context: PlanningContext, volume: Volume, on: Attachment) -> bool:
     """Moves the mounts of a service that has been released after a fault. Returns whether the
     service can follow."""
-    if not (on.then and on.history.fault):
+    if not (on.then and on.history.fault) or _is_later_round(context, on):
         return True
     portable = portable_mounts(context, volume)
     if mounts := [each for each in portable if _can_go(context, volume, each, on.then)]:
@@ -90,6 +90,12 @@ def send_mounts_ahead(context: PlanningContext, volume: Volume, on: Attachment) 
             _send(context, volume, each, on.then)
     noted = (each for each in _noted(context, volume) if may_need(context, volume, each))
     return not any(_is_ahead(context, each, on.then) for each in noted)
+
+
+def _is_later_round(context: PlanningContext, on: Attachment) -> bool:
+    """A service that fails everywhere would otherwise interrupt healthy mounts in every round."""
+    earlier = (each for each in on.history.attempts if each.head == on.then)
+    return any(has_passed(RETRY_PAUSES_S[0], each.time_s, context.wall_s) for each in earlier)
 
 
 def _can_go(context: PlanningContext, service: Volume, mount: Volume, head: NodeId) -> bool:
