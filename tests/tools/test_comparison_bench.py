@@ -3,7 +3,7 @@
 from functools import partial
 from itertools import count
 
-from tools.bench import ceph
+from tools.bench import ceph, memory
 from tools.bench.comparison import Run, job_lines, summary_lines
 from tools.bench.jobs import Counts, Speed
 from tools.bench.rounds import interleave
@@ -45,5 +45,5 @@ def test_cpu_time_is_reported_for_each_host():
 def test_memory_adds_up_the_processes():
     text = "MemTotal: 10240 kB\nMemFree: 1 kB\nMemAvailable: 4096 kB\n"
     text += "Pss: 1024 kB ceph-mon\n\nPss: 2048 kB ceph-osd\n"
-    assert ceph.describe_processes(text) == "ceph-mon 1, ceph-osd 2"
-    assert ceph.parse_memory(text) == {"daemons (PSS)": 3, "whole host": 6}
+    assert memory.describe_processes(text) == "ceph-mon 1, ceph-osd 2"
+    assert memory.parse_memory(text) == {"daemons (PSS)": 3, "whole host": 6}

@@ -4,7 +4,6 @@ Each candidate has its own two hosts, on which all of its daemons run. The other
 are paused meanwhile. Their clocks stop too, so none of their timeouts expires.
 """
 
-import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
@@ -16,6 +15,7 @@ from typing import NamedTuple, TypeVar
 from tools.bench import ceph_cluster, partners, pgbench
 from tools.bench.comparison import job_lines, unwatch
 from tools.bench.jobs import SMALL_FILES, Counts, Job, Speed, all_jobs, counts, run_fio
+from tools.bench.memory import describe_processes, parse_memory, read_memory
 from tools.bench.partners import HEAD, OURS, SIZE_MIB, STORE
 from tools.bench.rounds import interleave, spread
 from tools.cluster import load
@@ -49,13 +49,6 @@ with contextlib.suppress(BlockingIOError):
         seen += packet if interface != "lo" else b""
 assert len(seen) >= written, "the write did not cross the network"
 assert TEXT not in seen, "the write was not encrypted"
-"""
-_MEMORY = """\
-cat /proc/meminfo
-for cgroup in $(grep -lisP '/{name}(?!-lab-)[^/]*[.]service' /proc/[0-9]*/cgroup); do
-    process=${{cgroup%/*}}
-    echo $(grep -s ^Pss: $process/smaps_rollup) $(cat $process/comm)
-done
 """
 
 
@@ -196,26 +189,14 @@ def _compare_pgbench(both: Sequence[Candidate], rounds: int, seconds: int) -> No
         _compare(both, pgbench.WHAT, jobs, rounds)
 
 
-def parse_memory(text: str) -> dict[str, float]:
-    def mib(field: str) -> float:
-        return sum(map(int, re.findall(rf"^{field}: +(\d+) kB", text, re.M))) / 1024
-
-    return {"daemons (PSS)": mib("Pss"), "whole host": mib("MemTotal") - mib("MemAvailable")}
-
-
-def describe_processes(text: str) -> str:
-    found = re.findall(r"^Pss: +(\d+) kB (.+)", text, re.M)
-    return ", ".join(f"{name} {int(kib) / 1024:.0f}" for kib, name in found)
-
-
 def _compare_memory(both: Sequence[Candidate]) -> None:
-    found = {each.name: each.lab.run(_MEMORY.format(name=each.name), 120) for each in both}
+    found = {each.name: read_memory(each.lab, each.name) for each in both}
     for host in _HOSTS:
-        ours, theirs = (parse_memory(found[name][host].stdout) for name in (VASTSKY, CEPH))
+        ours, theirs = (parse_memory(found[name][host]) for name in (VASTSKY, CEPH))
         for what in ours:
             _print_pair(f"memory of {host} in MiB, {what}", ours[what], theirs[what])
         for name, results in found.items():
-            print(f"    {name}: {describe_processes(results[host].stdout)}", flush=True)
+            print(f"    {name}: {describe_processes(results[host])}", flush=True)
 
 
 def _print_pair(what: str, ours: float, theirs: float) -> None:

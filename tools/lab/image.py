@@ -159,7 +159,7 @@ def ensure_image(more: Sequence[str] = (), kernel: str = DEFAULT_KERNEL) -> Imag
     here = Path(__file__).parent
     sources = [here / "agent.py", here / "guestroot.py", here / "image.py"]
     if kernel == UML:
-        copy, other_kernel = copy_root_for_uml, ensure_uml_kernel()
+        copy, other_kernel = copy_root_for_uml, ensure_uml_kernel(more)
         sources.append(here / "uml/root.py")
     else:
         copy, other_kernel = copy_root, None if kernel == STABLE else ensure_kernel(kernel)

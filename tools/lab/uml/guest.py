@@ -142,7 +142,7 @@ class UmlGuest(Guest):
 
     def _agent_socket(self, deadline: Deadline) -> socket.socket:
         while self.is_running and not deadline.expired:
-            client = self.segments.tcp_socket()
+            client = self.segments.new_socket()
             client.settimeout(0.5)
             if client.connect_ex((agent_link(self.number).guest, TCP_PORT)) == 0:
                 client.settimeout(None)

@@ -8,13 +8,14 @@ from __future__ import annotations
 
 import os
 import shutil
+from collections.abc import Sequence
 from pathlib import Path
 
 from tools.lab.guestroot import SUITE
 from tools.lab.host import BUILD_LIMIT_S, LabError, build_once, digest, require_host, run_host
 from tools.lab.kernels import BACKPORTS, ensure_kernel, extract_backport
 
-from .kernel_options import OPTIONS
+from .kernel_options import kernel_options
 
 SOURCE = f"linux-source/{SUITE}-backports"
 BUILD_TOOLS = {name: name for name in ("gcc", "make", "flex", "bison", "bc")}
@@ -25,15 +26,17 @@ DRIVER = "arch/um/drivers/virtio_uml.c"
 HIDDEN, SHARED = "reserved = uml_reserved - uml_physmem;", "reserved = 0;"
 
 
-def ensure_uml_kernel() -> Path:
+def ensure_uml_kernel(packages: Sequence[str]) -> Path:
     """Returns a folder with the program `linux` and `lib/modules`. It is rebuilt whenever the lab
     gets a newer kernel from the backports."""
     (release,) = (ensure_kernel(BACKPORTS) / "modules").iterdir()
     text = "building User Mode Linux (about 12 minutes on two cores, once)"
-    return build_once("uml", digest(release.name, SHARED, *OPTIONS), text, _build)
+    options = kernel_options(packages)
+    key = digest(release.name, SHARED, *options)
+    return build_once("uml", key, text, lambda work: _build(work, options))
 
 
-def _build(work: Path) -> None:
+def _build(work: Path, options: Sequence[str]) -> None:
     require_host(BUILD_TOOLS)
     packages, source = work / "packages", work / "source"
     extract_backport(SOURCE, packages)
@@ -41,7 +44,7 @@ def _build(work: Path) -> None:
     source.mkdir()
     run_host(["tar", "-C", source, "--strip-components=1", "-xf", archive], BUILD_LIMIT_S)
     _share_zero_page(source / DRIVER)
-    compile_kernel(source, work)
+    compile_kernel(source, work, options)
     shutil.rmtree(packages)
     shutil.rmtree(source)
 
@@ -53,12 +56,12 @@ def _share_zero_page(driver: Path) -> None:
     driver.write_text(text.replace(HIDDEN, SHARED))
 
 
-def compile_kernel(source: Path, target: Path) -> None:
+def compile_kernel(source: Path, target: Path, options: Sequence[str]) -> None:
     """Configures and builds a source tree, and installs the result in `target`."""
     make = ["make", "-s", "-C", str(source), "ARCH=um", f"-j{len(os.sched_getaffinity(0))}"]
-    (source / "lab.config").write_text("\n".join(OPTIONS) + "\n")
+    (source / "lab.config").write_text("\n".join(options) + "\n")
     run_host([*make, "KCONFIG_ALLCONFIG=lab.config", "allnoconfig"], BUILD_LIMIT_S)
-    if missing := set(OPTIONS) - set((source / ".config").read_text().splitlines()):
+    if missing := set(options) - set((source / ".config").read_text().splitlines()):
         raise LabError(f"this kernel does not accept {', '.join(sorted(missing))}")
     run_host(make, BUILD_LIMIT_S)
     run_host([*make, f"INSTALL_MOD_PATH={target}", "modules_install"], BUILD_LIMIT_S)

@@ -1,5 +1,7 @@
 """The configuration of the User Mode Linux kernel. Other options are off, for a short build."""
 
+from collections.abc import Sequence
+
 _BUILT_IN = """
     64BIT CC_OPTIMIZE_FOR_PERFORMANCE INIT_STACK_NONE NO_HZ_IDLE HIGH_RES_TIMERS
     STDERR_CONSOLE NULL_CHAN MAGIC_SYSRQ MCONSOLE UML_NET_VECTOR BLK_DEV BLK_DEV_UBD
@@ -22,6 +24,13 @@ _MODULES = """
     TLS VETH IPVLAN DUMMY NF_TABLES FUSE_FS NFSD NFS_FS NFS_V4 CIFS NLS_UTF8 CRYPTO_MD5
     CRYPTO_CRC32C
 """
+# Only benchmarks install these packages, so the tests' kernel does not compile their modules.
+_MODULE_OF_PACKAGE = {"drbd-utils": "BLK_DEV_DRBD"}
 
-OPTIONS = [f"CONFIG_{name}=y" for name in _BUILT_IN.split()]
-OPTIONS += [f"CONFIG_{name}=m" for name in _MODULES.split()]
+
+def kernel_options(packages: Sequence[str]) -> list[str]:
+    """Returns the options for an image with these additional Debian packages."""
+    modules = _MODULES.split()
+    modules += [module for package, module in _MODULE_OF_PACKAGE.items() if package in packages]
+    built_in = [f"CONFIG_{name}=y" for name in _BUILT_IN.split()]
+    return built_in + [f"CONFIG_{name}=m" for name in modules]

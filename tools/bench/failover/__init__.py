@@ -1,0 +1,1 @@
+"""Compares failovers and planned moves with those of DRBD and Pacemaker."""

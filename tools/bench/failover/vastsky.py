@@ -1,0 +1,81 @@
+"""Serves the file systems with Vastsky's defaults, as the guide to services does."""
+
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+
+from tools.bench.failover.layouts import DISK, MEMORY_MIB, SIZE_MIB, Candidate, FileSystem, Layout
+from tools.cluster.cluster import Cluster, clock_offset_s, eventually, unite
+from tools.cluster.hosts import Hosts
+from tools.lab.guest import Guest
+from tools.lab.lab import Lab
+from vastskyd.model.api import views
+from vastskyd.model.cluster.serving import ServiceState
+
+_LIMIT_S = 600
+
+
+class Vastsky:
+    daemons = "vastsky"
+
+    def __init__(self, lab: Lab, layout: Layout) -> None:
+        self._layout = layout
+        self._cluster = Cluster(lab, Hosts(lab, heads=layout.hosts, stores=()))
+
+    def set_up(self, file_systems: Sequence[FileSystem]) -> None:
+        unite(self._cluster.hosts, DISK)
+        heads = " ".join(f"--standby {host}" for host in self._layout.heads)
+        for each in file_systems:
+            create = f"volume create {each.name} {SIZE_MIB}M {heads}"
+            self._cluster.ctl(f"{create} --attach {self._layout.survivor}", _LIMIT_S)
+            serve = f"volume serve {each.name} --mount --mkfs"
+            self._cluster.ctl(f"{serve} --address {each.address}/24 --host-network", _LIMIT_S)
+
+    def directory(self, file_system: FileSystem) -> str:
+        return f"/srv/vastsky/{file_system.name}"
+
+    def coordinator(self) -> str:
+        return self._cluster.hosts.status().manager
+
+    def await_health(self, host: str) -> None:
+        def are_served() -> bool:
+            volumes = self._cluster.hosts.look(views.VolumeList, "ListVolumes").volumes
+            states = {each.service and each.service.state for each in volumes}
+            places = {(each.head, each.health) for each in volumes}
+            return states == {ServiceState.SERVING} and places == {(host, "redundant")}
+
+        eventually(f"{host} serves all volumes, which are redundant", are_served, _LIMIT_S)
+        self._cluster.await_no_problems()
+
+    def evacuate(self, host: str) -> None:
+        self._cluster[host].run(f"vastskyctl node maintain {host}", _LIMIT_S)
+
+    def resume(self, host: str) -> None:
+        self._cluster[host].run(f"vastskyctl node resume {host}", _LIMIT_S)
+
+    def remarks(self, cut_s: float) -> list[str]:
+        hosts = self._cluster.hosts.on(self._layout.survivor)
+        events = hosts.look(views.EventList, "ListEvents").events
+        cut_s -= clock_offset_s(self._cluster[hosts.manager], "echo $EPOCHREALTIME")
+        first_s: dict[str, float] = {}
+        for event in sorted(events, key=lambda each: each.time_s):
+            if event.time_s > cut_s:
+                first_s.setdefault(event.kind, event.time_s - cut_s)
+        times = ", ".join(f"{kind} {seconds:.1f} s" for kind, seconds in first_s.items())
+        return [f"first events after the power cut: {times}"]
+
+
+def _load_aes_driver(guest: Guest) -> None:
+    """udev does that on real hosts. User Mode Linux has no such driver."""
+    guest.run("modprobe aesni-intel", 60, check=False)
+
+
+@contextmanager
+def start(
+    debs: Sequence[Path], layout: Layout, file_systems: Sequence[FileSystem]
+) -> Iterator[tuple[Lab, Candidate]]:
+    with Lab(memory_mib=MEMORY_MIB) as lab:
+        lab.up(layout.disks(len(file_systems)), debs, _load_aes_driver)
+        candidate = Vastsky(lab, layout)
+        candidate.set_up(file_systems)
+        yield lab, candidate
