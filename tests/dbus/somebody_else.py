@@ -46,7 +46,8 @@ async def main():
                 for kind in signature]
         if name == "CreatePolicy":
             body[0] = dict(name=Variant("s", "all"))
-        if name in ("AdoptStore", "CreateSnapshotGroup", "Replace"):  # these look volumes up first
+        # These look volumes up first.
+        if name in ("AdoptStore", "CreateSnapshotGroup", "Replace", "SetFollow"):
             body = [["v1"] if each == [] else "v1" if each == "m1" else each for each in body]
         reply = await bus.call(Message(destination={bus_name!r}, path=path,
             interface=interface, member=name, signature="".join(signature), body=body))
