@@ -16,7 +16,10 @@ from tests.requirements import CAP_SYS_ADMIN, require_capability, require_progra
 from tests.units.unit_fixtures import UNITS
 from tests.waiting import HANG_LIMIT_S, block_until
 from vastskyd.kernel.subprocesses import ENVIRONMENT
+from vastskyd.transports.served.unit_properties import SOCKET
 
+# systemd refuses connections to its own socket from outside its PID namespace.
+RELAY = "/run/relay"
 _CGROUP = "mount -t tmpfs none /sys/fs/cgroup; mount -t cgroup2 none /sys/fs/cgroup"
 # Runs its arguments in a new cgroup until standard input ends, as it also does when pytest dies.
 _SUPERVISE = f"""{_CGROUP}
@@ -47,6 +50,7 @@ mount -t tmpfs none /tmp
 mount --bind /proc/sys /proc/sys
 for path in / /sys /proc/sys; do mount -o remount,bind,ro "$path"; done
 mount --make-rshared /
+systemd-socket-activate -l {RELAY} /lib/systemd/systemd-socket-proxyd {SOCKET} >/dev/null 2>&1 &
 echo ready
 export container=story SYSTEMD_GENERATOR_PATH=/run/none
 export SYSTEMD_UNIT_PATH=/etc/systemd/system:/run/systemd/system:/run/packaged

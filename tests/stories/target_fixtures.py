@@ -8,6 +8,7 @@ import struct
 import subprocess
 import time
 from collections.abc import Awaitable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from contextvars import ContextVar
 from pathlib import Path
@@ -16,7 +17,7 @@ from typing import TypeVar
 from msgspec.structs import replace
 
 from tests.kernel.loops import attached
-from tests.stories.head_fixtures import Head
+from tests.stories.head_fixtures import RELAY, Head
 from tests.waiting import HANG_LIMIT_S
 from vastskyd.kernel.mounts import is_claimed
 from vastskyd.kernel.subprocesses import Outcome
@@ -68,6 +69,16 @@ async def run_on_head(argv: Sequence[str], timeout_s: float, *, ok=(0,), **_) ->
 
 def _is_job(words: Sequence[str]) -> bool:
     return words[1] in ("start", "stop", "reload") and "--no-block" not in words
+
+
+class HeadSystemd(Systemd):
+    def __init__(self, head: Head) -> None:
+        super().__init__(head.path(RELAY))
+
+    async def peek(self, units):
+        """The simulation's loop has no sockets. Like a command, this takes no virtual time."""
+        with ThreadPoolExecutor(1) as thread:
+            return thread.submit(asyncio.run, super().peek(units)).result()
 
 
 class Images:
@@ -151,7 +162,7 @@ class RealTarget(FakeVolumeTarget):
             root, proc = self._head.path(str(ROOT)), self._head.path("/proc")
             links = self._head.path(str(INVOCATIONS))
             self._served_volumes = ServedVolumes(
-                _NoIscsi(), Systemd(), root, proc, invocations=links
+                _NoIscsi(), HeadSystemd(self._head), root, proc, invocations=links
             )
         return self._served_volumes
 

@@ -8,7 +8,9 @@ from tests.sim.served import service
 from tests.stories.head_fixtures import Head, gate
 from tests.stories.site_fixtures import Site, story
 from tests.tiers import long_except
+from tests.waiting import HANG_LIMIT_S
 from vastskyd.head.volume_services import POLL_S
+from vastskyd.transports.served import unit_properties
 from vastskyd.transports.served.polled_units import REFRESH_S
 
 UNIT = "db.service"
@@ -20,21 +22,42 @@ async def serve(site: Site, *settings: str) -> None:
     await asyncio.sleep(2 * POLL_S)
 
 
-@story
-async def test_idle_mount_costs_one_process_a_minute(
-    site: Site, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    await site.serve("")
-    await asyncio.sleep(2 * POLL_S)
+async def processes_of_a_minute(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, ...]]:
     commands, start = [], Head.start
 
     def counting(head: Head, *words: str):
         commands.append(words[:2])
         return start(head, *words)
 
-    monkeypatch.setattr(Head, "start", counting)
-    await asyncio.sleep(REFRESH_S)
-    assert commands == [("systemctl", "show")]
+    with monkeypatch.context() as patch:
+        patch.setattr(Head, "start", counting)
+        patch.setattr(unit_properties, "_TIMEOUT_S", HANG_LIMIT_S)
+        await asyncio.sleep(REFRESH_S)
+    return commands
+
+
+@story
+async def test_idle_mount_starts_no_process(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    await site.serve("")
+    await asyncio.sleep(2 * POLL_S)
+    assert await processes_of_a_minute(monkeypatch) == []
+
+
+@story
+async def test_idle_service_starts_no_process(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    await serve(site, "ExecStart=sleep infinity")
+    assert await processes_of_a_minute(monkeypatch) == []
+    site.n1.sh("systemctl daemon-reexec")
+    site.n1.wait_for(f"systemctl is-active {UNIT}")
+    assert await processes_of_a_minute(monkeypatch) == []
+
+
+@story
+async def test_unit_without_a_process_costs_one_process_a_minute(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await serve(site, "Type=oneshot", "ExecStart=echo")
+    assert await processes_of_a_minute(monkeypatch) == [("systemctl", "show")]
 
 
 @pytest.mark.parametrize("kind", long_except(["simple", "oneshot"], "oneshot"))

@@ -76,6 +76,9 @@ class Host:
             for unit in units
         }
 
+    async def peek(self, units):
+        return await self.states(units)
+
     async def show(self, units, properties):
         return dict.fromkeys(units, "")
 

@@ -7,7 +7,7 @@ _STATE = "vastskyd/manager/rules/attachment/move_state.py"
 _SERVICES = "vastskyd/head/volume_services.py"
 _SLOW = "tests/sim/test_slow_services.py::test_"
 _POLLED = "vastskyd/transports/served/polled_units.py"
-_POLLS = "tests/transports/served/test_polled_units.py::test_only_our_idle_units_are_remembered"
+_POLLS = "tests/transports/served/test_polled_units.py::test_systemctl_runs_only_after_a_change"
 _TESTS = "tests/sim/test_moves.py::test_"
 _CHOICE = "vastskyd/manager/rules/attachment/head_choice.py"
 _STATES = "vastskyd/manager/rules/attachment/states.py"
@@ -160,7 +160,14 @@ MUTANTS = (
         "service-poll-misses-a-hung-stop",
         "a poll takes a user's unit whose watchdog has fired for running",
         _POLLED,
-        ("if unit.startswith(_OWN_PREFIX):", "if True:"),
-        f"{_POLLS}[user]",
+        (" if unit.startswith(_OWN_PREFIX) else None", ""),
+        f"{_POLLS}[user-stopping]",
+    ),
+    mutant(
+        "service-poll-trusts-silence",
+        "a poll keeps a unit's state although systemd has not confirmed it",
+        _POLLED,
+        ("peek(units) == {unit: states[unit] for unit in units}", "peek(units) is None"),
+        f"{_POLLS}[user-unanswered]",
     ),
 )

@@ -1,31 +1,42 @@
-"""A poll asks systemd again as soon as a unit may have changed."""
+"""A poll runs systemctl as soon as a unit may have changed."""
 
 import pytest
 
 from vastskyd.transports.served.polled_units import PolledUnits
 from vastskyd.transports.served.systemd import UnitState
 
-OWN = "vastsky-nfs@1.service"
+OWN, USER = "vastsky-nfs@1.service", "db.service"
+RUNNING, STOPPING = UnitState(running=True, pid=7), UnitState(starting=True)
 
 
 class CountingSystemd:
-    queries = 0
+    def __init__(self, peeked):
+        self.peeked, self.queries = peeked, 0
 
     async def states(self, units):
         self.queries += 1
-        return dict.fromkeys(units, UnitState(running=True, pid=7))
+        return dict.fromkeys(units, RUNNING)
+
+    async def peek(self, units):
+        return self.peeked and dict.fromkeys(units, self.peeked)
 
 
 @pytest.mark.parametrize(
-    ("unit", "removed", "queries"),
-    [(OWN, "other", 1), (OWN, f"invocation:{OWN}", 2), (OWN, "7", 2), ("db.service", "other", 2)],
-    ids=["idle", "stopped", "crashed", "user"],
+    ("unit", "removed", "peeked", "queries"),
+    [
+        pytest.param(OWN, "other", None, 1, id="idle"),
+        pytest.param(OWN, f"invocation:{OWN}", UnitState(), 2, id="stopped"),
+        pytest.param(OWN, "7", STOPPING, 2, id="crashed"),
+        pytest.param(USER, "other", RUNNING, 1, id="user-idle"),
+        pytest.param(USER, "other", STOPPING, 2, id="user-stopping"),
+        pytest.param(USER, "other", None, 2, id="user-unanswered"),
+    ],
 )
-async def test_only_our_idle_units_are_remembered(tmp_path, unit, removed, queries):
+async def test_systemctl_runs_only_after_a_change(tmp_path, unit, removed, peeked, queries):
     (tmp_path / f"invocation:{unit}").symlink_to("first")
     for name in ("7", "other"):
         (tmp_path / name).touch()
-    systemd = CountingSystemd()
+    systemd = CountingSystemd(peeked)
     polled = PolledUnits(systemd, tmp_path, tmp_path)
     await polled.states([unit])
     (tmp_path / removed).unlink()

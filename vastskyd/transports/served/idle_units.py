@@ -10,6 +10,7 @@ from pathlib import Path
 
 from vastskyd.ports.volume_target import ServedVolume
 from vastskyd.transports.served import plan
+from vastskyd.transports.served.polled_units import PolledUnits
 from vastskyd.transports.served.systemd import Systemd, UnitState
 from vastskyd.transports.served.tcp_table import has_listener
 
@@ -20,7 +21,10 @@ _MEMBER = re.compile(r"(?!vastsky-|systemd-).+\.(service|socket|timer|path)")
 
 
 async def problem(
-    volume: ServedVolume, states: Mapping[str, UnitState], systemd: Systemd, proc: Path
+    volume: ServedVolume,
+    states: Mapping[str, UnitState],
+    systemd: Systemd | PolledUnits,
+    proc: Path,
 ) -> str:
     units = volume.serving.units
     if not units or not all(states[each].exited for each in units):

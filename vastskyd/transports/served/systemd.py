@@ -3,11 +3,13 @@
 import asyncio
 import re
 from collections.abc import Sequence
+from pathlib import Path
 
 import msgspec
 
 from vastskyd.kernel import subprocesses
 from vastskyd.model.errors import DeviceError, LateError
+from vastskyd.transports.served import unit_properties
 
 # systemd continues a job that takes longer, such as a file system check. The next attempt waits
 # for the same job.
@@ -15,10 +17,16 @@ _JOB_TIMEOUT_S = 900.0
 _QUERY_TIMEOUT_S = 60.0
 _INSIDE_S = 15
 _INSIDE_MAX_BYTES = 32 << 20  # smbstatus prints more than 1 kB for each open file
-_PROPERTIES = (
-    "LoadState,ActiveState,SubState,Result,MainPID,NRestarts,ControlGroup,TasksCurrent,"
-    "Type,ConditionResult,ConditionTimestampMonotonic"
+_OF_UNIT = (
+    "LoadState",
+    "ActiveState",
+    "SubState",
+    "ConditionResult",
+    "ConditionTimestampMonotonic",
 )
+_OF_SERVICE = ("Result", "MainPID", "NRestarts", "ControlGroup", "TasksCurrent", "Type")
+_PROPERTIES = ",".join((*_OF_UNIT, *_OF_SERVICE))
+_QUALIFIED = (*(("Unit", each) for each in _OF_UNIT), *(("Service", each) for each in _OF_SERVICE))
 
 
 class UnitState(msgspec.Struct, frozen=True):
@@ -42,6 +50,9 @@ class UnitState(msgspec.Struct, frozen=True):
 
 
 class Systemd:
+    def __init__(self, socket: Path = unit_properties.SOCKET) -> None:
+        self._socket = socket
+
     async def job(self, verb: str, units: Sequence[str], extra_s: float = 0.0) -> None:
         """Starts, reloads or stops the units and waits. Raises DeviceError if one fails, and
         LateError if systemd is still working on one."""
@@ -95,6 +106,13 @@ class Systemd:
         shown = await self.show(units, _PROPERTIES)
         return {unit: unit_state(text) for unit, text in shown.items()}
 
+    async def peek(self, units: Sequence[str]) -> dict[str, UnitState] | None:
+        """Like `states`, but starts no process. Returns None if that fails, as it does for units
+        other than services. The state of a unit that is just changing can be inconsistent."""
+        if (found := await unit_properties.read(self._socket, units, _QUALIFIED)) is None:
+            return None
+        return {unit: unit_state(_as_shown(values)) for unit, values in found.items()}
+
     async def show(self, units: Sequence[str], properties: str) -> dict[str, str]:
         """Returns the lines NAME=VALUE of each unit."""
         if not units:
@@ -108,6 +126,11 @@ class Systemd:
         # A command contains an empty line, and what follows it can look like any unit.
         first, second = units[: len(units) // 2], units[len(units) // 2 :]
         return await self.show(first, properties) | await self.show(second, properties)
+
+
+def _as_shown(values: dict[str, object]) -> str:
+    words = {k: ("yes" if v else "no") if isinstance(v, bool) else v for k, v in values.items()}
+    return "\n".join(f"{name}={word}" for name, word in words.items())
 
 
 def inside(pid: int) -> tuple[str, ...]:

@@ -142,7 +142,7 @@ class ServedVolumes:
             space=file_system.space(applied.volume, self.proc) if has_space else (0, 0),
             old_acls=has_acls and not directory.has("acls-inherited"),
             address_warning=self._address_warning(applied.volume),
-            idle=await idle_units.problem(applied.volume, states, self.systemd, self.proc),
+            idle=await idle_units.problem(applied.volume, states, self._polled, self.proc),
         )
         service = applied.volume.objects
         return await self._with_gateway(volume, service, status) if service else status
