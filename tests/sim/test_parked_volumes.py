@@ -8,11 +8,20 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
-from tests.sim.cluster import POLICY
+from tests.sim.cluster import POLICY, SimCluster
+from tests.sim.fixtures import moves
+from tests.sim.fixtures.managers import leader
 from tests.sim.fixtures.pauses import Writers, measure
+from tests.sim.served import kernel_of
+from tests.sim.shapes import simulated
+from vastskyd.head.standby_checks import LINKS_AGAIN_S
 from vastskyd.manager import service
 from vastskyd.manager.rules import scope
 from vastskyd.manager.rules.attachment import head_failures
+from vastskyd.manager.rules.attachment.attach import update_history
+from vastskyd.manager.rules.attachment.move_state import REFUSAL_PAUSE_S
+from vastskyd.manager.rules.attachment.moves import LINK_S
+from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.pending_volumes import PendingVolumes
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobKind, JobState
@@ -114,6 +123,27 @@ def test_the_timers_of_a_parked_volume_keep_running() -> None:
     measure(body, ["two"])
 
 
+@pytest.mark.parametrize("held_s", [0.0, 45.0], ids=["link", "refusal"])
+@simulated(moves.three_hosts)
+async def test_a_parked_service_moves_when_its_timer_expires(
+    cluster: SimCluster, held_s: float
+) -> None:
+    """Its head has lost the link. The pause after a refused move runs by the wall clock."""
+
+    def refuse(context: PlanningContext) -> None:
+        refused_s = context.wall_s + held_s - REFUSAL_PAUSE_S
+        update_history(context, cluster.state_of("v"), refused_s=refused_s)
+
+    await moves.start(cluster, "service")
+    manager = cluster.members[leader(cluster)].manager._current
+    await manager._change(refuse)
+    kernel_of(cluster, moves.SOURCE).without_carrier.add(moves.NETWORK)
+    await asyncio.sleep(max(LINK_S, held_s) - 1)
+    assert manager._pending.parked
+    assert moves.runs_on(cluster, moves.SOURCE)
+    await moves.until_on(cluster, moves.FIRST, LINKS_AGAIN_S + 4)
+
+
 def test_a_sweep_finds_an_expired_timer(monkeypatch: pytest.MonkeyPatch) -> None:
     async def body(writers: Writers) -> None:
         await block_assembly(writers)
@@ -124,6 +154,7 @@ def test_a_sweep_finds_an_expired_timer(monkeypatch: pytest.MonkeyPatch) -> None
         writers.cluster.world.hosts["h2"].kernel.udev_is_stopped = False
 
     monkeypatch.setattr(scope, "SWEEP_MIN_S", 1.0)
+    monkeypatch.setattr(PlanningContext, "_note_expiry", lambda *_: None)
     monkeypatch.setattr(scope, "next_deadline_s", lambda _: 1e4)
     measure(body, ["two"], policy=replace(POLICY, attach_timeout_s=10.0))
 

@@ -44,6 +44,13 @@ MUTANTS = (
         _PARKED + "a_sweep_finds_an_expired_timer",
     ),
     mutant(
+        "parked-expiry",
+        "the timer of a parked volume expires only at a sweep",
+        _SCOPE,
+        ("pending.unpark(self._expiries.take(", "list(self._expiries.take("),
+        _PARKED + "a_parked_service_moves_when_its_timer_expires[link]",
+    ),
+    mutant(
         "parked-timers",
         "skipping a volume stops its timers",
         "vastskyd/manager/rules/attachment/moves.py",

@@ -6,8 +6,9 @@ its hosts' reports is therefore parked. It is examined again when
 
 - its records, its jobs or a report about it change;
 - anything else about a host or a disk changes, or a deadline passes;
+- a timer that a rule has checked for it expires;
 - its head has caught up with its desired state, unless the rules have seen that already;
-- a regular sweep is due, for the timers that are polled.
+- a regular sweep is due, in case it depends on the time in another way.
 """
 
 import math
@@ -34,10 +35,33 @@ from vastskyd.model.cluster.records import AttachmentState, Leg, LegState, Segme
 from vastskyd.model.ids import JobId, NodeId, VolumeId
 
 # The interval between sweeps grows with the number of parked volumes, so that its share of the CPU
-# does not. The shortest timer that it can delay has 30 s.
+# does not.
 SWEEP_MIN_S, SWEEP_PER_VOLUME_S, SWEEP_MAX_S = 1.0, 0.1, 10.0
 _ROUNDING_S = 0.001
 _OWN_JOBS = (JobKind.ATTACH, JobKind.DETACH)
+
+
+class _Expiries:
+    """The first timer of each parked volume. Its expiry unparks only that volume, because a sweep
+    for each of many timers would be quadratic again. `first_s` may be too early."""
+
+    def __init__(self) -> None:
+        self._times_s: dict[VolumeId, float] = {}
+        self.first_s = math.inf
+
+    def set(self, volume: VolumeId, expiry_s: float) -> None:
+        self._times_s[volume] = expiry_s
+        self.first_s = min(self.first_s, expiry_s)
+
+    def take(self, now_s: float) -> list[VolumeId]:
+        """Removes and returns the volumes whose timers have expired."""
+        if self.first_s > (until_s := now_s + _ROUNDING_S):
+            return []
+        expired = [volume for volume, time_s in self._times_s.items() if time_s <= until_s]
+        for volume in expired:
+            del self._times_s[volume]
+        self.first_s = min(self._times_s.values(), default=math.inf)
+        return expired
 
 
 class PassScope:
@@ -50,6 +74,7 @@ class PassScope:
         self._behind: defaultdict[NodeId, set[VolumeId]] = defaultdict(set)
         self._examined: dict[VolumeId, Volume] = {}
         self._deadline_s = math.inf
+        self._expiries = _Expiries()
         self._has_skipped = False
         self.swept_s = -math.inf
 
@@ -58,6 +83,7 @@ class PassScope:
         if pending.parked and self._is_sweep_due(context):
             pending.unpark_all()
         pending.unpark(self._follow_jobs(running))
+        pending.unpark(self._expiries.take(context.monotonic_s))
         for head in [each for each in self._behind if context.node_status[each].current]:
             pending.unpark(self._behind.pop(head))
         # A repeated attach changes no volume, and may wait only for its head's first report.
@@ -89,11 +115,12 @@ class PassScope:
             deadline_s = context.monotonic_s + next_deadline_s(context)
             self._deadline_s = min(self._deadline_s, deadline_s)
         else:
-            self._statuses, self._behind = {}, defaultdict(set)
+            self._statuses, self._behind, self._expiries = {}, defaultdict(set), _Expiries()
 
     def sweep_left_s(self, context: PlanningContext) -> float:
-        """Returns the time until the volumes that the last pass has skipped are examined."""
-        return self._sweep_s(context) - context.monotonic_s if self._has_skipped else math.inf
+        """Returns the time until parked volumes must be examined."""
+        sweep_s = self._sweep_s(context) if self._has_skipped else math.inf
+        return min(sweep_s, self._expiries.first_s) - context.monotonic_s
 
     def _sweep_s(self, context: PlanningContext) -> float:
         interval_s = SWEEP_PER_VOLUME_S * len(context.pending.parked)
@@ -121,6 +148,7 @@ class PassScope:
         if (until_s := other_legs_until_s(context, volume, on)) <= context.monotonic_s:
             return
         self._deadline_s = min(self._deadline_s, until_s)
+        self._expiries.set(volume.id, context.expiries_s.get(volume.id, math.inf))
         context.pending.park(volume.id)
         if volume is not self._examined[volume.id] or not context.node_status[on.head].current:
             self._behind[on.head].add(volume.id)

@@ -45,6 +45,7 @@ from vastskyd.model.errors import (
 )
 from vastskyd.model.ids import SHORT_ID_DIGITS, DiskId, ExtentId, JobId, NodeId, VolumeId
 from vastskyd.model.ranges import difference
+from vastskyd.model.times import has_passed
 
 
 class NotYetError(Exception):
@@ -110,7 +111,8 @@ class PlanningContext(SpaceContext, frozen=True, kw_only=True):
     certificate.
 
     `job_timers` holds the time at which this manager first saw a job wait for a given reason, and
-    `condition_timers` the time at which a condition of a volume began.
+    `condition_timers` the time at which a condition of a volume began. `expiries_s` receives the
+    time at which the first of the timers expires that this pass has checked for a volume.
 
     `answered` holds the time of each node's last ping reply, and `unanswered` the time of the first
     ping without a reply. Rules add to `to_ping` the nodes that must reply before they can decide.
@@ -132,6 +134,7 @@ class PlanningContext(SpaceContext, frozen=True, kw_only=True):
     job_types: "Mapping[JobKind, JobType[PlanningContext]]" = {}
     job_timers: dict[tuple[JobId, str], float] = {}
     condition_timers: dict[tuple[VolumeId, str], tuple[str, float]] = {}
+    expiries_s: dict[VolumeId, float] = {}
     answered: Mapping[NodeId, float] = {}
     unanswered: Mapping[NodeId, float] = {}
     to_ping: set[NodeId] = set()
@@ -202,12 +205,34 @@ class PlanningContext(SpaceContext, frozen=True, kw_only=True):
             del self.job_timers[key]
 
     def condition_lasted_s(self, volume: VolumeId, condition: str, detail: str = "") -> float:
-        """Returns how long the condition has lasted. A changed `detail` restarts the timer."""
+        """Returns how long the condition has lasted. A changed `detail` restarts the timer. To wait
+        for a limit, use `has_lasted`."""
         before, since_s = self.condition_timers.get((volume, condition), (detail, self.monotonic_s))
         if before != detail:
             since_s = self.monotonic_s
         self.condition_timers[volume, condition] = (detail, since_s)
         return self.monotonic_s - since_s
+
+    def has_lasted(
+        self, volume: VolumeId, condition: str, limit_s: float, detail: str = ""
+    ) -> bool:
+        """Returns whether the condition has lasted that long. If not, the volume is examined again
+        at that time, even if it is parked."""
+        lasted_s = self.condition_lasted_s(volume, condition, detail)
+        if lasted_s < limit_s:
+            self._note_expiry(volume, limit_s - lasted_s)
+        return lasted_s >= limit_s
+
+    def has_waited(self, volume: VolumeId, duration_s: float, since_s: float) -> bool:
+        """Like `has_lasted`, for the time since a stored wall-clock time."""
+        if has_passed(duration_s, since_s, self.wall_s):
+            return True
+        self._note_expiry(volume, since_s + duration_s - self.wall_s)
+        return False
+
+    def _note_expiry(self, volume: VolumeId, left_s: float) -> None:
+        expiry_s = self.monotonic_s + left_s
+        self.expiries_s[volume] = min(expiry_s, self.expiries_s.get(volume, expiry_s))
 
     def clear_timers(self, volume: VolumeId, *conditions: str) -> None:
         for condition in conditions:

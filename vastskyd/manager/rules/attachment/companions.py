@@ -174,7 +174,7 @@ def portable_mounts(context: PlanningContext, service: Volume) -> list[Volume]:
 
     def is_free(mount: Volume) -> bool:
         on = mount.attachment
-        is_held = on is None or on.fences or on.move_target or is_refused(context, on)
+        is_held = on is None or on.fences or on.move_target or is_refused(context, mount.id, on)
         return not (is_held or is_mounting(context, mount))
 
     others = (each.attachment for each in other_services(context, service))
@@ -186,12 +186,12 @@ def portable_mounts(context: PlanningContext, service: Volume) -> list[Volume]:
 def has_warming_companion(context: PlanningContext, volume: Volume, head: NodeId) -> bool:
     """Returns whether the volume's units may fail there only because a companion has just moved."""
     found = _working_on(context, volume, head) if _has_units(volume) else ()
-    return any(_is_warming(context, each) for each in found)
+    return any(_is_warming(context, each, volume) for each in found)
 
 
-def _is_warming(context: PlanningContext, volume: Volume) -> bool:
+def _is_warming(context: PlanningContext, volume: Volume, waiting: Volume) -> bool:
     on = volume.attachment
-    is_recent = on is not None and not has_passed(WARM_UP_S, on.since_s, context.wall_s)
+    is_recent = on is not None and not context.has_waited(waiting.id, WARM_UP_S, on.since_s)
     return is_recent and (_is_in_transit(volume) or _has_units(volume))
 
 

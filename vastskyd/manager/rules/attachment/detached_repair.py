@@ -243,9 +243,9 @@ def _start_if_needed(check: RepairCheck, volume: Volume) -> None:
         context.clear_timers(volume.id, *_CONDITIONS)
     elif not check.is_safe_to_attach(volume):
         context.clear_timers(volume.id, _DEGRADED)
-    elif context.condition_lasted_s(volume.id, _DEGRADED) >= _patience_s(
-        context, volume
-    ) and not _is_paused(context, volume.id):
+    elif context.has_lasted(volume.id, _DEGRADED, _patience_s(context, volume)) and not _is_paused(
+        context, volume.id
+    ):
         if context.has_started_enough(volume.id):
             return
         head = _choose_head(context, volume, is_scrub=not is_repair)
@@ -263,7 +263,7 @@ def _patience_s(context: PlanningContext, volume: Volume) -> float:
 def _is_paused(context: PlanningContext, volume: VolumeId) -> bool:
     if (volume, _PAUSED) not in context.condition_timers:
         return False
-    if context.condition_lasted_s(volume, _PAUSED) < REST_S:
+    if not context.has_lasted(volume, _PAUSED, REST_S):
         return True
     context.clear_timers(volume, _PAUSED)
     return False
@@ -331,7 +331,7 @@ def _follow_repair(check: RepairCheck, volume: Volume, attachment: Attachment) -
         revisions = sum(segment.revision for segment in required_segments(volume))
         progress = assembly_progress(volume_status(context, volume))
         at = f"{attachment.epoch} {attachment.state} {revisions} {progress}"
-        if context.condition_lasted_s(volume.id, _STALLED, at) >= context.policy.attach_timeout_s:
+        if context.has_lasted(volume.id, _STALLED, context.policy.attach_timeout_s, at):
             _give_up(context, volume, attachment)
 
 
@@ -432,7 +432,7 @@ def _follow_detach(
         context.clear_timers(volume.id, _LATE)
         if away:
             finish_detach(context, volume, attachment)
-    elif away or context.condition_lasted_s(volume.id, _LATE, str(attachment.epoch)) >= DETACH_S:
+    elif away or context.has_lasted(volume.id, _LATE, DETACH_S, str(attachment.epoch)):
         attach_on(context, volume, attachment.then, forced=attachment.forced)
 
 

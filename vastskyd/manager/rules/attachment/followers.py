@@ -42,7 +42,7 @@ def _take_to(context: PlanningContext, volume: Volume, main: Volume, head: NodeI
     elif on.state is AttachmentState.DETACHING:
         if on.then != head:
             begin_detach(context, volume, on, then=head)
-    elif on.head != head and not is_refused(context, on):
+    elif on.head != head and not is_refused(context, volume.id, on):
         begin_detach(context, volume, on, then=head)
 
 

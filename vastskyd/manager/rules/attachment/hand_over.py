@@ -30,6 +30,6 @@ def begin_hand_overs(context: PlanningContext) -> None:
             begin_move(context, volume, target)
             message = f"volume {volume.name} moves from {on.head} to {target}"
             context.event(Severity.INFO, "volume-moving", volume.id, message)
-        elif context.condition_lasted_s(volume.id, _WAITING) >= context.policy.attach_timeout_s:
+        elif context.has_lasted(volume.id, _WAITING, context.policy.attach_timeout_s):
             context.records.put(settled)
             fail_move(context, volume, BusyError(f"volume {volume.name} stays on {on.head}: {why}"))

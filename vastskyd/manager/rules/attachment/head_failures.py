@@ -92,8 +92,8 @@ def is_starting(context: PlanningContext, volume: Volume) -> bool:
 
 
 def _has_stalled(context: PlanningContext, volume: Volume, progress: object) -> bool:
-    lasted_s = context.condition_lasted_s(volume.id, _NO_PROGRESS, f"{volume.epoch} {progress}")
-    return lasted_s >= context.policy.attach_timeout_s
+    timeout_s = context.policy.attach_timeout_s
+    return context.has_lasted(volume.id, _NO_PROGRESS, timeout_s, f"{volume.epoch} {progress}")
 
 
 def _fencing_failure(context: PlanningContext, volume: Volume, on: Attachment) -> Failure | None:
@@ -113,9 +113,11 @@ def _assembly_failure(context: PlanningContext, volume: Volume, on: Attachment) 
     code = status.error_code if status else ""
     lacks_legs = bool(lost_legs_hint(context, volume, on) or source_error(context, volume))
     progress = assembly_progress(status), lacks_legs
-    erring_s = context.condition_lasted_s(volume.id, _ERROR, f"{on.epoch} {progress} {bool(code)}")
+    repeats = context.has_lasted(
+        volume.id, _ERROR, FAILING_S, f"{on.epoch} {progress} {bool(code)}"
+    )
     is_final = on.is_in_transit and code in (ExistsError.code, DeniedError.code)
-    has_erred = is_final or (code and erring_s >= FAILING_S)
+    has_erred = is_final or (code and repeats)
     if not (_has_stalled(context, volume, progress) or has_erred):
         return None
     why = assembly_message(context, volume, status) if status else ""

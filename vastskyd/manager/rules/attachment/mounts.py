@@ -85,11 +85,11 @@ def send_mounts_ahead(context: PlanningContext, volume: Volume, on: Attachment) 
     if mounts := [each for each in portable if _can_go(context, volume, each, on.then)]:
         present = context.node_status[on.head].volumes
         if stopping := [each for each in other_services(context, volume) if each.id in present]:
-            return not any(_is_recent(context, each) for each in stopping)
+            return not any(_is_recent(context, each, volume) for each in stopping)
         for each in mounts:
             _send(context, volume, each, on.then)
     noted = (each for each in _noted(context, volume) if may_need(context, volume, each))
-    return not any(_is_ahead(context, each, on.then) for each in noted)
+    return not any(_is_ahead(context, each, on.then, volume) for each in noted)
 
 
 def _is_later_round(context: PlanningContext, on: Attachment) -> bool:
@@ -103,15 +103,15 @@ def _can_go(context: PlanningContext, service: Volume, mount: Volume, head: Node
     return is_open and head not in failed_heads(context, mount)
 
 
-def _is_recent(context: PlanningContext, volume: Volume) -> bool:
+def _is_recent(context: PlanningContext, volume: Volume, waiting: Volume) -> bool:
     on = volume.attachment
-    return on is not None and not has_passed(STEP_S, on.since_s, context.wall_s)
+    return on is not None and not context.has_waited(waiting.id, STEP_S, on.since_s)
 
 
-def _is_ahead(context: PlanningContext, mount: Volume, head: NodeId) -> bool:
+def _is_ahead(context: PlanningContext, mount: Volume, head: NodeId, waiting: Volume) -> bool:
     is_leaving = mount.attachment is not None and mount.attachment.move_target == head
     is_arriving = head_of(mount) == head and is_mounting(context, mount)
-    return (is_leaving or is_arriving) and _is_recent(context, mount)
+    return (is_leaving or is_arriving) and _is_recent(context, mount, waiting)
 
 
 def _send(context: PlanningContext, service: Volume, mount: Volume, head: NodeId) -> None:

@@ -21,7 +21,7 @@ def failure_hint(context: PlanningContext, volume: Volume) -> str:
     on = volume.attachment
     if on is None or lost_legs_hint(context, volume, on):
         return ""
-    if is_refused(context, on) and on.history.refused_by:
+    if is_refused(context, volume.id, on) and on.history.refused_by:
         return (
             f"it could not move, because it was in use: {on.history.refused_by}. Close it, and run"
             f" `vastskyctl volume move {volume.name} HEAD`, or wait: the move is repeated every"

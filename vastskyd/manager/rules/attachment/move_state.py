@@ -12,7 +12,7 @@ from vastskyd.manager.state.services import service_report, service_state
 from vastskyd.manager.state.uses import has_devices, is_ending
 from vastskyd.model.cluster.records import Attachment, AttachmentState, Volume
 from vastskyd.model.cluster.serving import ServiceState
-from vastskyd.model.ids import NodeId
+from vastskyd.model.ids import NodeId, VolumeId
 from vastskyd.model.move_history import FailedAttempt, Silence
 from vastskyd.model.times import has_passed
 
@@ -78,10 +78,10 @@ def failed_attempt(on: Attachment) -> FailedAttempt | None:
     return next((each for each in on.history.attempts if each.epoch == on.epoch), None)
 
 
-def is_refused(context: PlanningContext, on: Attachment) -> bool:
+def is_refused(context: PlanningContext, volume: VolumeId, on: Attachment) -> bool:
     """Returns whether automatic moves pause, because the volume was found in use."""
     refused_s = on.history.refused_s
-    return refused_s is not None and not has_passed(REFUSAL_PAUSE_S, refused_s, context.wall_s)
+    return refused_s is not None and not context.has_waited(volume, REFUSAL_PAUSE_S, refused_s)
 
 
 def has_arrived(context: PlanningContext, volume: Volume) -> bool:

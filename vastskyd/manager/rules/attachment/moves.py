@@ -160,7 +160,7 @@ def follow_moves(context: PlanningContext) -> None:
         if not _needs_watching(context, volume, on):
             if on.history.has_failures and has_arrived(context, volume):
                 recovering.add(volume.id)
-                if context.condition_lasted_s(volume.id, _STABLE) >= STABLE_S:
+                if context.has_lasted(volume.id, _STABLE, STABLE_S):
                     forget_failures(context, volume)
             continue
         watched.update(e.id for e in (volume, *led_followers(context.records, volume)))
@@ -210,8 +210,8 @@ def _is_unhealthy(context: PlanningContext, volume: Volume) -> bool:
     return on is not None and (lacks_device(context, volume, on) or has_problem)
 
 
-def _is_held(context: PlanningContext, on: Attachment) -> bool:
-    if is_refused(context, on):
+def _is_held(context: PlanningContext, volume: Volume, on: Attachment) -> bool:
+    if is_refused(context, volume.id, on):
         return True
     return on.forced and on.state is not AttachmentState.ATTACHED  # another head would need --force
 
@@ -220,8 +220,8 @@ def _follow_link(context: PlanningContext, volume: Volume, on: Attachment) -> bo
     """Moves the services of a head without a link to their clients. Returns whether it has."""
     is_cut_off = has_client_link(context, volume, on.head) is False
     head = destination(context, volume, Vacancy.CUT_OFF) if is_cut_off else None
-    lasted_s = context.condition_lasted_s(volume.id, _LINK, f"{on.epoch} {bool(head)}")
-    if head is None or lasted_s < LINK_S or is_starting(context, volume) or _is_held(context, on):
+    is_due = context.has_lasted(volume.id, _LINK, LINK_S, f"{on.epoch} {bool(head)}")
+    if head is None or not is_due or is_starting(context, volume) or _is_held(context, volume, on):
         return False
     error = UnreachableError(f"{on.head} has no link to the clients")
     _report_failure(context, volume, on, error, head)
@@ -246,7 +246,7 @@ def _leave_failed_head(
         may_leave = not _rests_with_clients(context, volume)
     else:  # only at once, because a repair may begin afterwards
         may_leave = is_new and context.node_status[on.head].online
-    may_leave = may_leave and not _is_held(context, on)
+    may_leave = may_leave and not _is_held(context, volume, on)
     head = destination(context, volume, failure.vacancy) if may_leave else None
     if is_new or head or context.running_jobs(JobKind.ATTACH, subject=volume.id):
         _report_failure(context, volume, on, failure.error, head)
@@ -321,8 +321,8 @@ def _redirect(context: PlanningContext, volume: Volume, head: NodeId, cause: Vas
 def _follow_departure(context: PlanningContext, volume: Volume, on: Attachment) -> None:
     """Fences a head that can neither assemble the volume nor release it, because no program loses
     a device by that. Otherwise only an administrator may, so an error fails the jobs."""
-    lasted_s = context.condition_lasted_s(volume.id, _LEAVING, f"{on.epoch} {on.since_s}")
-    if lasted_s < context.policy.attach_timeout_s:
+    timeout_s = context.policy.attach_timeout_s
+    if not context.has_lasted(volume.id, _LEAVING, timeout_s, f"{on.epoch} {on.since_s}"):
         return
     attempt, why = failed_attempt(on), _detach_error(context, volume)
     is_unused = attempt and not attempt.had_device and on.head not in staying_users(volume)

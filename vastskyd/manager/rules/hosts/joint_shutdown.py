@@ -135,5 +135,5 @@ def _has_returning_leg(context: PlanningContext, volume: Volume) -> bool:
             host is not None and joint_stage(context.records.nodes[host].maintenance).keeps_hosts
         )
         if leg.state in _RETURNING and stays and reachable(context, leg.extent):
-            return context.condition_lasted_s(volume.id, _RESYNC) < RESYNC_S
+            return not context.has_lasted(volume.id, _RESYNC, RESYNC_S)
     return False

@@ -117,7 +117,7 @@ def _has_stopped(context: PlanningContext, clone: Volume) -> bool:
     left_bytes = missing_bytes(context, clone)
     if before := context.condition_timers.get((clone.id, _UNREADABLE)):
         left_bytes = min(left_bytes, int(before[0]))
-    return context.condition_lasted_s(clone.id, _UNREADABLE, str(left_bytes)) >= PATIENCE_S
+    return context.has_lasted(clone.id, _UNREADABLE, PATIENCE_S, str(left_bytes))
 
 
 def is_copy_suspended(context: PlanningContext, clone: Volume) -> bool:
