@@ -52,6 +52,7 @@ def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
     made, real_open = Host(tmp_path), os.open
     monkeypatch.setattr(mdadm, "MAP", tmp_path / "map")
     mdadm.MAP.touch()
+    monkeypatch.setattr(mdadm, "_of_failed_starts", [])
     monkeypatch.setattr(sysfs, "BLOCK", tmp_path / "block")
     monkeypatch.setattr(sysfs, "write_attribute", made.write)
     monkeypatch.setattr(sysfs, "device_number", os.path.basename)
@@ -190,6 +191,14 @@ def test_allocated_array_is_incomplete_unless_a_start_has_reserved_it(host, monk
     assert mdadm.unmade() == (ARRAY,)
 
 
+def test_name_of_a_failed_start_is_not_reused(host: Host) -> None:
+    host.kicked = {"b"}
+    with pytest.raises(DeviceError):
+        host.start()
+    host.kicked = set()
+    assert host.start() == "/dev/md33793"
+
+
 def test_names_of_other_starts_and_of_the_map_file_are_avoided(host: Host) -> None:
     mdadm.MAP.write_text(f"md33793 1.2 {mdadm.uuid(UUID)} /dev/md/v-5\n")
     with mdadm.reserved(mdadm.PLAIN_OFFSET) as other:
@@ -212,7 +221,7 @@ async def test_only_the_attempt_after_a_failure_uses_mdadm(host: Host, md: Linux
         await md.assemble(UUID, "v-5", host.legs)
     host.refused = set()
     assert await md.assemble(UUID, "v-5", host.legs) == "by mdadm"
-    assert await md.assemble(UUID, "v-5", host.legs) == f"/dev/{ARRAY}"
+    assert await md.assemble(UUID, "v-5", host.legs) == "/dev/md33793"
     assert host.steps[-1] == attributes.WITH_LOGS
 
 

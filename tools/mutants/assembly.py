@@ -66,7 +66,14 @@ MUTANTS = (
         "plain-start-reuses-a-mapped-name",
         "mdadm refuses an array whose former number another array has",
         "vastskyd/kernel/md/mdadm.py",
-        ("(*_reserved, *mapped)", "_reserved"),
+        (", *mapped)", ")"),
         f"{_TESTS}::test_names_of_other_starts_and_of_the_map_file_are_avoided",
+    ),
+    mutant(
+        "plain-start-reuses-a-failed-name",
+        "an action for an array whose start has failed reaches the array of another volume",
+        "vastskyd/kernel/md/mdadm.py",
+        (" *_of_failed_starts,", ""),
+        f"{_TESTS}::test_name_of_a_failed_start_is_not_reused",
     ),
 )

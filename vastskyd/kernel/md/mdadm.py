@@ -3,6 +3,7 @@
 import contextlib
 import itertools
 import threading
+from collections import deque
 from collections.abc import Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
@@ -38,6 +39,9 @@ STARTING_FILTER = threading.Lock()
 # The kernel names of the raid1 arrays that threads of the call worker are starting.
 _reserved: set[str] = set()
 _reserving = threading.Lock()
+# A start can outlast its timeout, and stops its array if it fails. Actions that the head has
+# planned for that array meanwhile must not reach another one.
+_of_failed_starts = deque[str](maxlen=1024)
 
 
 def config(*, with_log: bool = False) -> str:
@@ -76,10 +80,14 @@ def reserved(offset: int) -> Iterator[str]:
     """
     with _reserving:
         mapped = (line.partition(" ")[0] for line in (sysfs.attribute(MAP) or "").splitlines())
-        name = f"md{free_number(offset, (*_reserved, *mapped))}"
+        name = f"md{free_number(offset, (*_reserved, *_of_failed_starts, *mapped))}"
         _reserved.add(name)
     try:
         yield name
+    except BaseException:
+        with _reserving:
+            _of_failed_starts.append(name)
+        raise
     finally:
         with _reserving:
             _reserved.remove(name)

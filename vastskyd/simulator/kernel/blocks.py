@@ -250,6 +250,7 @@ class KernelState:
         self.stopping_units = 0  # of other software
         self.cpu_count = 1
         self.has_raid456 = True
+        self.failed_starts: set[str] = set()  # names of arrays that are not used again
         self.has_large_pages = False
         self.has_dm_integrity = True
         self.logs_bad_blocks = True  # in the arrays that start from now on

@@ -54,7 +54,7 @@ class PlainStarts:
 
 def free_name(kernel: KernelState) -> str:
     number = 1024
-    while f"md{number}" in kernel.blocks:
+    while f"md{number}" in kernel.blocks or f"md{number}" in kernel.failed_starts:
         number += 1
     return f"md{number}"
 
@@ -85,7 +85,12 @@ async def _start(
     array.bits = bitmap.bits
     array.events_cleared = min(bitmap.events_cleared, freshest.events)
     array.need_resync = 0 if freshest.clean else bitmap.bits
-    await bind(kernel, array, legs, freshest, daemon)
+    try:
+        await bind(kernel, array, legs, freshest, daemon)
+    except DeviceError:
+        if daemon is not None:
+            kernel.failed_starts.add(array.name)
+        raise
     array.needed = bitmap.bits if array.degraded() else 0
     for member in array.members:
         if member.state is MemberState.RECOVERING:
