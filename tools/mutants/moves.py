@@ -143,6 +143,13 @@ MUTANTS = (
         f"{_SLOW}new_settings_wait_for_a_file_system_check",
     ),
     mutant(
+        "move-link-timers-apart",
+        "after a lost link, one service leaves before the other, and without their mount",
+        _RULE,
+        ("        _share_link_timer(context, volume)\n", "        pass\n"),
+        f"{_COMPANIONS}mount_leaves_with_the_last_of_its_services",
+    ),
+    mutant(
         "service-poll-misses-a-stop",
         "a poll takes a stopped unit without a process for running",
         _POLLED,

@@ -4,6 +4,8 @@ Whatever its cause, a move is a detach or a fencing, and then an attach (states.
 fails (head_failures.py), `head_choice.destination` names the next one.
 """
 
+import math
+
 from msgspec.structs import replace
 
 from vastskyd.manager.rules.attachment.attach import (
@@ -16,6 +18,7 @@ from vastskyd.manager.rules.attachment.attach import (
     with_failure,
     with_unclean_head,
 )
+from vastskyd.manager.rules.attachment.companions import other_services
 from vastskyd.manager.rules.attachment.head_choice import (
     Vacancy,
     awaits_companions,
@@ -220,13 +223,32 @@ def _follow_link(context: PlanningContext, volume: Volume, on: Attachment) -> bo
     """Moves the services of a head without a link to their clients. Returns whether it has."""
     is_cut_off = has_client_link(context, volume, on.head) is False
     head = destination(context, volume, Vacancy.CUT_OFF) if is_cut_off else None
-    is_due = context.has_lasted(volume.id, _LINK, LINK_S, f"{on.epoch} {bool(head)}")
+    if head and _cut_off_s(context, volume) == math.inf:
+        _share_link_timer(context, volume)
+    is_due = context.has_lasted(volume.id, _LINK, LINK_S, f"{volume.epoch} {bool(head)}")
     if head is None or not is_due or is_starting(context, volume) or _is_held(context, volume, on):
         return False
     error = UnreachableError(f"{on.head} has no link to the clients")
     _report_failure(context, volume, on, error, head)
     _redirect(context, volume, head, error)
     return True
+
+
+def _cut_off_s(context: PlanningContext, volume: Volume) -> float:
+    """Returns the time since which another head has had the link that it lacks, or infinity."""
+    detail, since_s = context.condition_timers.get((volume.id, _LINK), ("", math.inf))
+    return since_s if detail == f"{volume.epoch} True" else math.inf
+
+
+def _share_link_timer(context: PlanningContext, volume: Volume) -> None:
+    """Services take their mounts along only if all leave together. Their head polls them at
+    different times, so it reports the same lost link for one after the other."""
+    network = volume.serving and volume.serving.network
+    others = (
+        e for e in other_services(context, volume) if e.serving and e.serving.network == network
+    )
+    since_s = min([context.monotonic_s, *(_cut_off_s(context, each) for each in others)])
+    context.condition_timers[volume.id, _LINK] = f"{volume.epoch} True", since_s
 
 
 def _leave_failed_head(
