@@ -181,6 +181,7 @@ def _of_cluster(cluster: Cluster) -> Settings:
         "key": cluster.key_id,
         "managers": tuple(sorted(cluster.new_managers or cluster.managers or [cluster.manager])),
         "automatic managers": cluster.auto_managers,
+        "standby manager": cluster.standby_manager,
     }
 
 

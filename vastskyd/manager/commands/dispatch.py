@@ -24,6 +24,7 @@ from vastskyd.model.api.requests import (
     PasswordRequest,
     ServeVolume,
     SetCluster,
+    SetFenceDevices,
     SetStore,
     SetVolume,
     Token,
@@ -31,6 +32,7 @@ from vastskyd.model.api.requests import (
 from vastskyd.model.api.views import ServedAt
 from vastskyd.model.cluster.jobs import KINDS, Job, JobKind, JobState, Trait
 from vastskyd.model.cluster.manager_records import Remembered
+from vastskyd.model.cluster.pairs import FenceDevice
 from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.ids import JobId, NodeId
 from vastskyd.model.protocol.levels import with_fixed_copies, without_unused_fields
@@ -155,6 +157,9 @@ def _digest(request: ChangeRequest) -> str:
         bare = msgspec.structs.replace(bare, password="", credentials=credentials)
     if isinstance(bare, PasswordRequest):
         bare = msgspec.structs.replace(bare, password="")
+    if isinstance(bare, SetFenceDevices):
+        devices = tuple(FenceDevice(agent=each.agent) for each in bare.devices)
+        bare = msgspec.structs.replace(bare, devices=devices)
     if isinstance(bare, AddStoreKey):
         bare = msgspec.structs.replace(bare, secret="")
     if isinstance(bare, NewStore | SetStore):

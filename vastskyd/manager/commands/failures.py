@@ -43,7 +43,7 @@ def fail_node(context: PlanningContext, request: FailNode) -> None:
                 "retire NODE:PATH` moves the data off a disk"
             ),
         )
-    if not node.lost:
-        context.records.update(node, lost=True)
+    if not node.lost or node.powered_off:
+        context.records.update(node, lost=True, powered_off=False)
         message = f"node {node.id} is reported as lost: failover and rebuilds no longer wait for it"
         context.event(Severity.WARNING, "node-lost", node.id, message)

@@ -193,4 +193,4 @@ def keep_ca(context: PlanningContext, request: KeepCa) -> None:
 
 def shares_ca(cluster: Cluster) -> bool:
     """Returns whether other managers may have to sign certificates."""
-    return bool(cluster.managers or cluster.new_managers)
+    return bool(cluster.managers or cluster.new_managers or cluster.standby_manager)

@@ -174,6 +174,7 @@ def _of_cluster(record: Record | None) -> object:
         record.manager,
         record.managers,
         record.new_managers,
+        record.standby_manager,
     )
 
 

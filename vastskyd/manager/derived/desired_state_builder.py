@@ -195,6 +195,7 @@ class DesiredStateBuilder:
             managers_off=_are_managers_off(context),
             joint=joint_stage(node.maintenance),
             is_maintained=is_maintained(node.maintenance),
+            standby_manager=records.the_cluster().standby_manager,
         )
 
     def _storage_without_extents(self, context: PlanningContext, node: Node) -> StorageDesiredState:

@@ -398,7 +398,7 @@ def rebuild_start_s(context: PlanningContext, node: Node) -> float:
     if not any(indexes.used_bytes.get(disk) for disk in indexes.disks_of.get(node.id, ())):
         return 0.0
     start_s = context.wall_s - status.unreachable_s(context.monotonic_s)
-    if not node.lost:
+    if node.powered_off or not node.lost:
         start_s += context.policy.rebuild_delay_s
         if (plan := node.maintenance) and not plan.replacing:
             start_s = max(start_s, context.wall_s + maintenance_left_s(context, node.id, plan))

@@ -46,6 +46,7 @@ from vastskyd.manager.state.context import (
     placement_policy,
 )
 from vastskyd.manager.state.encryption import allows_transport
+from vastskyd.manager.state.pairs import copy_condition
 from vastskyd.manager.state.services import service_state
 from vastskyd.manager.state.space.capacity import explain_volume
 from vastskyd.manager.state.space.disk_classes import check_class
@@ -75,6 +76,7 @@ from vastskyd.model.api.views import (
     DiskVerdict,
     DiskView,
     EventList,
+    FenceDeviceView,
     JobList,
     NodeList,
     NodeStates,
@@ -155,6 +157,9 @@ def show_status(context: PlanningContext, request: ShowStatus) -> ClusterStatus:
         volumes_over_iscsi=transports[Transport.ISCSI],
         volumes_over_nvme=transports[Transport.NVME],
         service_states=_count_services(context),
+        standby_manager=cluster.standby_manager,
+        standby_copy=copy_condition(context).value if cluster.standby_manager else "",
+        automatic_takeover=state.the_pair().is_fenced,
     )
 
 
@@ -267,6 +272,10 @@ def _node_view(context: PlanningContext, node: Node, attached: int) -> NodeView:
         key_ids=node_status.key_ids,
         kernel_fault="" if node_status.has(Capability.ALIGNMENT) else alignment.NOTE,
         unsupported=node_status.unsupported(),
+        fence_devices=tuple(
+            FenceDeviceView(agent=each.device.agent, tested=each.tested)
+            for each in context.records.the_pair().fences_of(node.id)
+        ),
     )
 
 

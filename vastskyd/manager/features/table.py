@@ -9,6 +9,7 @@ from vastskyd.manager.features.backups.listing import list_backups
 from vastskyd.manager.features.groups.extension import GROUPS
 from vastskyd.manager.features.objects.extension import OBJECTS
 from vastskyd.manager.features.objects.queries import query_store
+from vastskyd.manager.features.pair.extension import PAIR
 from vastskyd.manager.features.policies import POLICIES
 from vastskyd.manager.features.reclaim.extension import RECLAIM
 from vastskyd.manager.features.restrictions import RESTRICTED
@@ -20,7 +21,7 @@ from vastskyd.model.api import requests
 from vastskyd.model.record import Record
 from vastskyd.ports.peers import Peers
 
-EXTENSIONS: Final = (SHARES, OBJECTS, BACKUPS, RECLAIM, SALVAGE, POLICIES, RESTRICTED, GROUPS)
+EXTENSIONS: Final = (SHARES, OBJECTS, BACKUPS, RECLAIM, SALVAGE, POLICIES, RESTRICTED, GROUPS, PAIR)
 
 JOB_TYPES: Final = dict(job_table.JOB_TYPES) | {
     kind: row for each in EXTENSIONS for kind, row in each.jobs.items()

@@ -123,7 +123,10 @@ class HostRecords:
                 managers_failures=0,
                 suspect_managers=(),
                 encryption=found.encryption,
+                standby_manager=before.standby_manager if self._keeps_pair(before) else "",
             )
+            if found.standby_manager:
+                self._transaction.put(source.before.the_pair())
         self._transaction.put(found)
         note_examined(self._transaction, self._inventories.disks)
         newest = max((w.inventory.revision for w in source.hosts.values()), default=0)
@@ -132,6 +135,12 @@ class HostRecords:
         stamps = (each.description.stamp for each in self._inventories.disks.values())
         newest = max((newest, *(each.number for each in stamps if each)))
         self._transaction.put(Generation(number=generation_after_rebuild(newest)))
+
+    def _keeps_pair(self, before: Cluster) -> bool:
+        """A backup may name a machine that has left the pair since, or its fence device."""
+        source = self._source
+        is_same = before.manager == source.manager and not source.managers
+        return is_same and source.are_recent and before.standby_manager in source.before.nodes
 
     def _copies_apart(self) -> FailureDomain:
         """Returns the failure domain. No disk stores it, but a single host allows only one."""
@@ -174,6 +183,7 @@ class HostRecords:
                 export_port=self._export_port(name),
                 unseen=True,
                 lost=False,
+                powered_off=False,
                 maintenance=None,
             )
             for disk in before.disks_of(name):

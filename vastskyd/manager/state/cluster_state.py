@@ -27,6 +27,7 @@ from vastskyd.model.cluster.manager_records import (
     Remembered,
     Retired,
 )
+from vastskyd.model.cluster.pairs import Pair
 from vastskyd.model.cluster.records import AttachmentState, Cluster, Leg, Node, Segment, Volume
 from vastskyd.model.cluster.transitions import check_transition
 from vastskyd.model.cluster.volume_settings import with_settings_revision
@@ -67,6 +68,7 @@ class ClusterState:
     authority: dict[str, KeptCa] = field(default_factory=dict)
     backup_targets: dict[str, BackupTarget] = field(default_factory=dict)
     backup_tasks: dict[JobId, BackupTask] = field(default_factory=dict)
+    pair: dict[str, Pair] = field(default_factory=dict)
 
     @cached_property
     def indexes(self) -> Indexes:
@@ -81,6 +83,10 @@ class ClusterState:
         for cluster in self.cluster.values():
             return cluster
         raise NotFoundError("this host belongs to no cluster", hint=NO_CLUSTER)
+
+    def the_pair(self) -> Pair:
+        """Returns the pair's record, or one without fence devices."""
+        return self.pair.get("pair") or Pair()
 
     def node(self, name: str) -> Node:
         node = self.nodes.get(NodeId(name))
@@ -217,6 +223,7 @@ _KINDS: dict[type[Record], tuple[str, Callable[[Any], str | int]]] = {
     KeptCa: ("authority", lambda _: "ca"),
     BackupTarget: ("backup_targets", attrgetter("name")),
     BackupTask: ("backup_tasks", _ID),
+    Pair: ("pair", lambda _: "pair"),
 }
 _BY_KIND = {kind: (record_type, key) for record_type, (kind, key) in _KINDS.items()}
 

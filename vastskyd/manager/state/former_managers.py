@@ -4,6 +4,7 @@ from collections.abc import Iterable
 
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.pairs import end_pair
 from vastskyd.model.ca_change import CaStep
 from vastskyd.model.cluster.identity import start_caution
 from vastskyd.model.cluster.manager_records import STORAGE_ONLY
@@ -14,7 +15,8 @@ _DEPARTED_MAX = 16
 
 
 def _managers(cluster: Cluster) -> set[NodeId]:
-    return {cluster.manager, *cluster.managers, *cluster.new_managers, *cluster.abandoned_managers}
+    changing = (*cluster.new_managers, *cluster.abandoned_managers)
+    return {cluster.manager, *cluster.managers, *changing, *filter(None, [cluster.standby_manager])}
 
 
 def former_managers(
@@ -27,6 +29,8 @@ def former_managers(
 
 def note_departure(context: PlanningContext, node: NodeId) -> None:
     """Records that the machine of this name has left the cluster, if it has held the key."""
+    if node == context.records.the_cluster().standby_manager:
+        end_pair(context, "that machine has left the cluster")
     cluster = context.records.the_cluster()
     if node in _managers(cluster) or node in cluster.former_managers:
         former = tuple(each for each in cluster.former_managers if each != node)

@@ -64,7 +64,7 @@ _ROWS: Final[Mapping[tuple[type[Record], ...], RequestClass]] = {
         r.BeginRecovery, r.CreateToken, r.FinishRecovery, r.JoinCluster, r.LoadKey, r.Rebalance,
         r.RenewCa, r.RevokeTokens, r.SetClusterCache, r.SetClusterCopies, r.SetClusterTransport,
         r.SetCluster, r.SetCopiesApart, r.SetKey, r.SetManagers, r.SetStorageTrust, r.StopCluster,
-        r.SetUnencryptedTransports,
+        r.SetStandbyManager, r.SetUnencryptedTransports, r.TakeOver,
     ): RequestClass({}, _never),
     (
         r.AddBackupTarget, r.CreateShare, r.CreateStore, r.DeletePolicy, r.InitCluster,
@@ -73,7 +73,8 @@ _ROWS: Final[Mapping[tuple[type[Record], ...], RequestClass]] = {
     (r.CreatePolicy,): RequestClass({"policy.name": Subject.NAME}, _never),
     (r.CancelJob,): RequestClass({"job": Subject.JOB}, _never),
     (
-        r.FailNode, r.MaintainNode, r.RemoveNode, r.ResumeNode, r.SetNode,
+        r.FailNode, r.FenceNode, r.MaintainNode, r.RemoveNode, r.ResumeNode, r.SetFenceDevices,
+        r.SetNode,
     ): RequestClass({"node": Subject.NODE}, _never),
     (r.ReplaceNode,): RequestClass({"node": Subject.NODE, "successor": Subject.NODE}, _never),
     (r.EnrolDisk,): RequestClass({"node": Subject.NODE, "path": Subject.DISK}, _never),

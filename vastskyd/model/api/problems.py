@@ -24,6 +24,7 @@ class Remedy(StrEnum):
     HUNG_DISKS = "Hung disks"
     MANAGER_FAILURE = "Manager failure"
     NO_MANAGER = "No manager answers"
+    PAIR = "Standby manager and fence devices"
     NETWORK = "Network problems"
     SPACE = "Out of space"
     DAMAGE = "Unreadable or differing blocks"
@@ -213,6 +214,27 @@ class ProblemKind(StrEnum):
         "One rack has a majority of the managers, although heads in other racks could take the"
         " role.",
         phrases=("has a majority of the managers",),
+    )
+    STANDBY_MANAGER_OUTDATED = Row(
+        "standby-manager-outdated",
+        Severity.WARNING,
+        Remedy.PAIR,
+        "The standby manager is online, but lacks a current copy of the manager's records.",
+        phrases=("has an outdated copy of the records",),
+    )
+    FENCE_FAILS = Row(
+        "fence-fails",
+        Severity.WARNING,
+        Remedy.PAIR,
+        "A fence device does not answer, or reports a running host as off.",
+        phrases=("a fence device of … fails",),
+    )
+    FENCE_UNTESTED = Row(
+        "fence-untested",
+        Severity.WARNING,
+        Remedy.PAIR,
+        "A fence device has not been tested, or only one host of the pair has a device.",
+        phrases=("has not been tested", "has no fence device"),
     )
     CLUSTER_UNREACHABLE = Row(
         "cluster-unreachable",

@@ -19,9 +19,10 @@ class ManagerHost(Record, array_like=True):
 
 class Identity(Record):
     """A host's identity. `addresses` has one address for each data network. If the cluster has
-    several managers, they are all in `managers`, and `manager` is one of them."""
+    several managers, they are all in `managers`, and `manager` is one of them. A host follows
+    the `standby_manager` when that takes over."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"history": 5}
+    ADDED: ClassVar[Mapping[str, int]] = {"history": 5, "standby_manager": 8}
 
     cluster: ClusterId
     cluster_name: str
@@ -35,6 +36,11 @@ class Identity(Record):
     manager_port: int
     managers: tuple[ManagerHost, ...] = ()
     history: History = History()
+    standby_manager: NodeId = NodeId("")
+
+    @property
+    def is_in_pair(self) -> bool:
+        return bool(self.standby_manager) and self.node in (self.manager, self.standby_manager)
 
 
 def start_caution(outsiders: Sequence[str]) -> str:

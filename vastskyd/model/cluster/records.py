@@ -120,6 +120,7 @@ class Cluster(SparseRecord):
         "managers_failures": 7,
         "managers_failed_s": 7,
         "suspect_managers": 7,
+        "standby_manager": 8,
     }
 
     id: ClusterId
@@ -169,6 +170,8 @@ class Cluster(SparseRecord):
     """Requests may choose a transport without encryption, although `encryption` is TLS."""
     revoked_keys: tuple[tuple[NodeId, str], ...] = ()
     """The names and keys of the latest machines that were removed or replaced, oldest first."""
+    standby_manager: NodeId = NodeId("")
+    """The head that has a copy of the only manager's records, and can take over."""
 
     def needs_permission(self, transport: Transport) -> bool:
         return not transport.encrypts and self.encryption is Encryption.TLS
@@ -185,6 +188,7 @@ class Node(SparseRecord):
         "edited": 3,
         "before_stop": 5,
         "outsider": 8,
+        "powered_off": 8,
     }
 
     id: NodeId
@@ -211,6 +215,8 @@ class Node(SparseRecord):
     """The host name from which the id was derived; empty if not known."""
     lost: bool = False
     """A user or a monitor declared the node lost: nothing waits for it until it returns."""
+    powered_off: bool = False
+    """It is `lost` only because it is known to be off, so rebuilds still wait for its return."""
     maintenance: Maintenance | None = None
     edited: bool = False
     """The roles or the rack were changed after the join, so the desired state carries them."""

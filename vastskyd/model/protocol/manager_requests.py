@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 
 from vastskyd.model.api.requests import ChangeRequest
+from vastskyd.model.cluster.pairs import FenceDevice
 from vastskyd.model.ids import JobId, NodeId
 
 
@@ -33,3 +34,11 @@ class KeepCa(ChangeRequest):
     Done."""
 
     texts: Mapping[str, str]
+
+
+class NoteFenced(ChangeRequest):
+    """Records that this device has switched the standby manager off. Answer: Done."""
+
+    node: NodeId
+    device: FenceDevice
+    is_test: bool = False

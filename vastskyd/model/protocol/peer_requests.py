@@ -20,6 +20,7 @@ from vastskyd.model.errors import InvalidError
 from vastskyd.model.ids import ClusterId, DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.ondisk.disk_metadata import DiskDescription
 from vastskyd.model.protocol.host_inventory import ArrayMember, HostInventory
+from vastskyd.model.protocol.pair_requests import PAIR_METHODS
 from vastskyd.model.record import Duration, PointInTime, Record, SparseRecord
 from vastskyd.model.state.backup_state import RunStatus
 from vastskyd.model.state.desired_state import NodeDesiredState
@@ -511,10 +512,11 @@ _JOIN_METHODS: Methods = {"join": (Join, Joined)}
 NODE_REQUESTS = dict(_NODE_METHODS.values())
 REPORT_REQUESTS = dict(_REPORT_METHODS.values())
 JOIN_REQUESTS = dict(_JOIN_METHODS.values())
-ANSWERS = NODE_REQUESTS | REPORT_REQUESTS | JOIN_REQUESTS | ADMIN_REQUESTS
+PAIR_REQUESTS = dict(PAIR_METHODS.values())
+ANSWERS = NODE_REQUESTS | REPORT_REQUESTS | PAIR_REQUESTS | JOIN_REQUESTS | ADMIN_REQUESTS
 BY_METHOD = {
     method: request
-    for methods in (_NODE_METHODS, _REPORT_METHODS, _JOIN_METHODS, ADMIN_METHODS)
+    for methods in (_NODE_METHODS, _REPORT_METHODS, PAIR_METHODS, _JOIN_METHODS, ADMIN_METHODS)
     for method, (request, _) in methods.items()
 }
 _METHOD_OF = {request: method for method, request in BY_METHOD.items()}

@@ -126,6 +126,13 @@ class Capability(Enum):
         volumes=lambda v: v.follows or v.missing_followers or (v.origin and v.origin.follows),
         for_repair=False,
     )
+    STANDBY_MANAGER = Row(
+        "a standby manager",
+        "0.10.0",
+        Scope.ALL,  # every host must follow it after a takeover
+        roles=(Role.MANAGER,),
+        cluster=lambda cluster: cluster.standby_manager,
+    )
     REPORTED = Row(
         "this kind of volume",
         roles=(Role.HEAD, Role.STORAGE),

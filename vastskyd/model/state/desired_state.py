@@ -557,6 +557,7 @@ class NodeDesiredState(SparseRecord):
         "managers_off": 8,
         "joint": 8,
         "is_maintained": 8,
+        "standby_manager": 8,
     }
 
     revision: int
@@ -574,3 +575,4 @@ class NodeDesiredState(SparseRecord):
     joint: JointStage = JointStage.NONE
     is_maintained: bool = False
     """The host is in a maintenance that its own shutdown has not started."""
+    standby_manager: NodeId = NodeId("")

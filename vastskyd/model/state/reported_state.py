@@ -24,6 +24,7 @@ from vastskyd.model.record import Duration, PointInTime, SparseRecord
 from vastskyd.model.state.backup_state import BackupsReportedState
 from vastskyd.model.state.member_report import MemberReport
 from vastskyd.model.state.needs import ReadinessReport
+from vastskyd.model.state.pair_report import PairReport
 from vastskyd.model.state.reliance import Stage
 from vastskyd.model.state.route_faults import RouteFault
 from vastskyd.model.state.service_report import ServiceReport
@@ -464,6 +465,7 @@ class NodeReportedState(SparseRecord):
         "readiness": 7,
         "shutdown": 8,
         "kept_legs": 8,
+        "pair": 8,
     }
 
     boot_id: str
@@ -505,3 +507,4 @@ class NodeReportedState(SparseRecord):
     """Unless it is RUNNING, the node is shutting down, and will stay up if all others do so too."""
     kept_legs: KeptLegs = KeptLegs.NONE
     """Set while its shutdown has only just begun."""
+    pair: PairReport | None = None

@@ -43,7 +43,7 @@ def clear_returned_nodes(context: PlanningContext) -> None:
     """Clears the `lost` flag of nodes that are back online."""
     for node in list(context.records.nodes.values()):
         if node.lost and context.node_status[node.id].online:
-            context.records.update(node, lost=False)
+            context.records.update(node, lost=False, powered_off=False)
 
 
 def remove(context: PlanningContext, node: Node) -> None:

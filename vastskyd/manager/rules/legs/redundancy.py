@@ -396,7 +396,7 @@ def is_gone(context: PlanningContext, extent: ExtentId) -> bool:
 def rebuild_delay_s(context: PlanningContext, node: NodeId) -> float:
     """Returns how long the node may be unreachable before its copies are rebuilt elsewhere."""
     known = context.records.nodes.get(node)
-    if known is not None and known.lost:
+    if known is not None and known.lost and not known.powered_off:
         return 0.0
     if known is not None and known.maintenance is not None:
         return math.inf

@@ -11,6 +11,7 @@ from vastskyd.model.api.requests.backups import *
 from vastskyd.model.api.requests.base import *
 from vastskyd.model.api.requests.cluster import *
 from vastskyd.model.api.requests.local import *
+from vastskyd.model.api.requests.pairs import *
 from vastskyd.model.api.requests.placement import *
 from vastskyd.model.api.requests.shares import *
 from vastskyd.model.api.requests.stores import *

@@ -120,3 +120,31 @@ class LoadKey(UserRequest):
     """The key, as `vastskyctl cluster key create` has printed it."""
     replace: bool = False
     """Also make it the key of new encrypted volumes."""
+
+
+class TakeOver(UserRequest):
+    """Makes this standby manager the manager. The caller confirms that the manager's host has been
+    off since `complete_until_s` of a dry run. With `force`, it also lets a manager start that has
+    booted and waits for its standby."""
+
+    ANSWER = views.Takeover
+
+    force: bool = False
+    """Take over although the other host may have continued alone. Its later writes are missing
+    until it returns."""
+    dry_run: bool = False
+    """Check this host and report the risks, without changing anything."""
+
+
+class FenceNode(UserRequest):
+    """Tests a fence device: switches the other host of the pair off, checks that it has stopped
+    answering, and switches it on again. If it was the manager, this host takes over."""
+
+    ANSWER = views.FenceTest
+
+    node: str
+    """The other host of the pair."""
+    device: int = 0
+    """The device's position, from 1. By default, the first one that has not been tested."""
+    dry_run: bool = False
+    """Check the request and query the device, without switching anything."""

@@ -10,6 +10,7 @@ from vastskyd.model.api.views.backups import *
 from vastskyd.model.api.views.cluster import *
 from vastskyd.model.api.views.local import *
 from vastskyd.model.api.views.nodes import *
+from vastskyd.model.api.views.pairs import *
 from vastskyd.model.api.views.recovery import *
 from vastskyd.model.api.views.shares import *
 from vastskyd.model.api.views.stores import *

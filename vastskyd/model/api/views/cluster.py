@@ -171,6 +171,9 @@ class ClusterStatus(Record):
         "volumes_over_iscsi": 6,
         "volumes_over_nvme": 6,
         "service_states": 8,
+        "standby_manager": 8,
+        "standby_copy": 8,
+        "automatic_takeover": 8,
     }
 
     cluster: ClusterId
@@ -262,6 +265,13 @@ class ClusterStatus(Record):
     service_states: ServiceStates | None = None
     """The served volumes by state; none if the manager has lost its database, or runs an older
     release."""
+    standby_manager: str = ""
+    """The head that can take over from the only manager; empty if there is none."""
+    standby_copy: str = ""
+    """The state of its copy of the records: `synchronized`, `copying` or `outdated`; empty without
+    a standby manager."""
+    automatic_takeover: bool = False
+    """Whether the manager and its standby manager each have a tested fence device."""
 
     def count_healthy(self) -> int:
         return self.volumes_redundant - (self.volume_healths.faulty if self.volume_healths else 0)

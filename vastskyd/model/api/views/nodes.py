@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from typing import ClassVar
 
+from vastskyd.model.api.views.pairs import FenceDeviceView
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.cluster.smart import SmartHealth
 from vastskyd.model.ids import DiskId, NodeId
@@ -29,6 +30,7 @@ class NodeView(Record):
         "kernel_fault": 3,
         "unsupported": 3,
         "allowed_mount_points": 8,
+        "fence_devices": 8,
     }
 
     id: NodeId
@@ -79,6 +81,8 @@ class NodeView(Record):
     allowed_mount_points: tuple[str, ...] = ()
     """The directories at which the node may mount a volume, as it last reported
     `serve.mount_points`."""
+    fence_devices: tuple[FenceDeviceView, ...] = ()
+    """The devices that switch the node's power, in the order in which they are tried."""
 
 
 class SmartView(Record):

@@ -1,0 +1,21 @@
+"""Defines the requests that set up a standby manager and fencing."""
+
+from vastskyd.model.api.requests.base import ChangeRequest
+from vastskyd.model.cluster.pairs import FenceDevice
+from vastskyd.model.ids import NodeId
+
+
+class SetStandbyManager(ChangeRequest):
+    """Sets the head that keeps a copy of the only manager's records, and can take over."""
+
+    node: str
+    """The other head of a cluster with two heads. API: Empty for none."""
+
+
+class SetFenceDevices(ChangeRequest):
+    """Sets the devices that switch the power of the manager or its standby manager. The other host
+    checks them first. A device is used once it has passed FenceNode."""
+
+    node: NodeId
+    devices: tuple[FenceDevice, ...]
+    """At most two devices, in the order in which they are tried. API: Empty for none."""
