@@ -233,6 +233,7 @@ class CertifiedCluster(SimCluster):
         member.__class__ = _Program
         assert isinstance(member, _Program)
         certifier = None
+        ports.pair_files.write_ca = partial(self._install_ca, ports.node)
         if ports.node in self.managers and ports.node not in self.files:
             self.ca_files[ports.node] = ClusterCas(signing=FIRST_CA)
         if member.manager is not None:
@@ -250,6 +251,9 @@ class CertifiedCluster(SimCluster):
             ports.node, member.managers, own, ports.peers, ports.clock, certifier
         )
         return member
+
+    def _install_ca(self, node: NodeId, texts: Mapping[str, str]) -> None:
+        self.ca_files[node] = msgspec.json.decode(texts["cas"], type=ClusterCas)
 
     def _restart_etcd(self, node: NodeId) -> None:
         """Does what EtcdMembers.use_certificates does after each change of the certificates."""

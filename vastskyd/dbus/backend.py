@@ -25,6 +25,10 @@ class Cluster(Protocol):
 
     async def load_key(self, request: requests.LoadKey) -> views.LoadedKey: ...
 
+    async def take_over(self, request: requests.TakeOver) -> views.Takeover: ...
+
+    async def fence_node(self, request: requests.FenceNode) -> views.FenceTest: ...
+
     def local(self) -> views.LocalView:
         """Returns the state of this host, without asking the manager."""
 

@@ -196,6 +196,10 @@ class Service:
                 return await self.cluster.list_changes(request)
             case requests.LoadKey():
                 return await self.cluster.load_key(request)
+            case requests.TakeOver():
+                return await self.cluster.take_over(request)
+            case requests.FenceNode():
+                return await self.cluster.fence_node(request)
             case requests.ShowJob():
                 return await self.jobs.show(request)
             case requests.InitCluster():

@@ -14,12 +14,14 @@ from vastskyd.head.standby_checks import StandbyChecks
 from vastskyd.manager.commands.join import Issuer
 from vastskyd.manager.leadership.member_monitor import MemberMonitor, check_member
 from vastskyd.manager.state.context import Policy
+from vastskyd.model.ages import Terms
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.histories import latest
 from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.cluster.keys import id_of_key
 from vastskyd.model.cluster.maintenance import is_departing
 from vastskyd.model.cluster.object_services import GatewayReport
+from vastskyd.model.cluster.pairs import no_standby_error
 from vastskyd.model.cluster.records import Node, Role
 from vastskyd.model.errors import (
     ConflictError,
@@ -30,20 +32,21 @@ from vastskyd.model.errors import (
 )
 from vastskyd.model.ids import NodeId, VolumeId
 from vastskyd.model.manager_role import with_manager_role
-from vastskyd.model.protocol import peer_requests
+from vastskyd.model.protocol import pair_requests, peer_requests
 from vastskyd.model.protocol.host_inventory import HostInventory
 from vastskyd.model.record import Record
 from vastskyd.model.state.desired_state import NodeDesiredState
-from vastskyd.model.state.route_faults import Finding
 from vastskyd.node.agent import NodeAgent
 from vastskyd.node.joining.history_exchange import HistoryExchange
 from vastskyd.node.manager_client import NO_MANAGER, ManagerClient
 from vastskyd.node.managers import ControlRoutes, Managers, with_managers
+from vastskyd.node.peers_with_self import PathRequest, PeersWithSelf
 from vastskyd.node.shutdown.departure import Departure
 from vastskyd.node.shutdown.dependent_heads import DependentHeads
 from vastskyd.ports.backup_runner import BackupRunner
 from vastskyd.ports.disks import Disks, Smart
 from vastskyd.ports.host import Clock, DesiredStateMemory, GenerationMemory, Kernel
+from vastskyd.ports.pair import PairPorts
 from vastskyd.ports.peers import Handler, Peers
 from vastskyd.ports.route_monitor import RouteMonitor
 from vastskyd.ports.shared_records import ManagerMembers, SharedRecords
@@ -51,7 +54,6 @@ from vastskyd.ports.store import DatabaseFile
 from vastskyd.ports.transport import Target
 from vastskyd.ports.volume_target import ServedVolume
 from vastskyd.ports.watchdog import Watchdog
-from vastskyd.storage.database_age import DatabaseAge
 from vastskyd.storage.no_disks import NoDisks
 from vastskyd.storage.service import StorageRole
 from vastskyd.storage.wiper import WIPE_CHUNK_BYTES
@@ -59,6 +61,7 @@ from vastskyd.storage.wiper import WIPE_CHUNK_BYTES
 if TYPE_CHECKING:
     from vastskyd.manager.certificates import ClusterCa
     from vastskyd.manager.leadership.supervisor import ManagerSupervisor
+    from vastskyd.node.pair_role import PairRole
 
 _Changed = Callable[[NodeId, bool], None]
 _Around = Callable[[Handler, _Changed], tuple[Handler, _Changed]]
@@ -67,11 +70,12 @@ _KEY_REPORT_S = 15.0
 _KEY_POLL_S = 0.1
 # Short, because all managers may be shutting down, and one of them must still lead.
 _YIELDED_LEASES = 0.5
+# Short enough for the answer to arrive while the standby manager makes its own test.
+_WITNESS_S = pair_requests.SILENT_S / 2
 
 _MemberRequest = peer_requests.StartMember | peer_requests.CheckMember
-_PathRequest = peer_requests.EndPaths | peer_requests.FlushPaths
 _StorageRequest = (
-    _PathRequest
+    PathRequest
     | peer_requests.DescribeDisk
     | peer_requests.ReadSuperblocks
     | peer_requests.FindBadSectors
@@ -97,6 +101,7 @@ class Ports(msgspec.Struct, frozen=True):
     generation: GenerationMemory | None = None
     head_memory: DesiredStateMemory | None = None
     ca: "ClusterCa | None" = None
+    pair: PairPorts | None = None
 
 
 class Tuning(msgspec.Struct, frozen=True):
@@ -111,64 +116,6 @@ class Tuning(msgspec.Struct, frozen=True):
     zeroing_bytes_s: int = 0
     parity_leg_timeout_s: float = 0.0
     allowed_mount_points: tuple[str, ...] = ()
-
-
-class _PeersWithSelf:
-    """Extends the peers by this node: calls to it go directly to its own handler. Requests for
-    a connection to an extent get the terms of `database`."""
-
-    def __init__(self, peers: Peers, me: NodeId, route: Handler) -> None:
-        self._peers = peers
-        self.database: DatabaseAge | None = None
-        self._me = me
-        self._route = route
-
-    async def call(self, node: NodeId, request: Record, timeout_s: float) -> Record:
-        if node != self._me:
-            return await self._peers.call(node, request, timeout_s)
-        try:
-            async with asyncio.timeout(timeout_s):
-                return await self._route(node, request)
-        except TimeoutError as error:
-            raise UnreachableError(f"a local request on {node} timed out") from error
-
-    async def probe(self, node: NodeId, addresses: tuple[str, ...], port: int) -> bool:
-        return node == self._me or await self._peers.probe(node, addresses, port)
-
-    async def is_silent(self, addresses: tuple[str, ...], port: int, for_s: float) -> bool:
-        return await self._peers.is_silent(addresses, port, for_s)
-
-    async def check_route(
-        self, source: str, address: str, port: int, *, large: bool
-    ) -> Finding | None:
-        return await self._peers.check_route(source, address, port, large=large)
-
-    async def reach(
-        self,
-        node: NodeId,
-        addresses: tuple[str, ...],
-        port: int,
-        request: Record,
-        timeout_s: float,
-    ) -> tuple[Record, str]:
-        if self.database and isinstance(request, _PathRequest):
-            request = msgspec.structs.replace(request, terms=self.database.terms)
-        return await self._peers.reach(node, addresses, port, request, timeout_s)
-
-    def connected(self) -> frozenset[NodeId]:
-        return self._peers.connected() | {self._me}
-
-    def fell_silent(self, node: NodeId) -> bool:
-        return self._peers.fell_silent(node)
-
-    def rivals(self) -> list[NodeId]:
-        return self._peers.rivals()
-
-    def duplicates(self) -> Mapping[NodeId, tuple[str, str]]:
-        return self._peers.duplicates()
-
-    def listen(self, handler: Handler, changed: Callable[[NodeId, bool], None]) -> None:
-        self._peers.listen(handler, changed)
 
 
 class ClusterNode:
@@ -192,9 +139,10 @@ class ClusterNode:
             disks=watch(ports.disks),
         )
         self._changed: Callable[[], None] | None = None
-        self._peers = _PeersWithSelf(ports.peers, identity.node, self._route)
+        self._peers = PeersWithSelf(ports.peers, identity.node, self._route)
         self.managers = Managers(identity, ports.generation)
         self._manager_client = ManagerClient(self._peers, self.managers, ports.clock)
+        self.pair = self._make_pair(ports)
         self.manager = self._make_manager(ports, policy)
         self._histories = HistoryExchange(
             identity, self.managers, self.manager, self._peers, ports.clock, self._change_identity
@@ -232,6 +180,31 @@ class ClusterNode:
         if self.manager is not None and ports.members is not None:
             self._add_monitor(ports.members, ports.shared)
         self.departure = self._make_departure(ports)
+        if self.pair is not None:
+            self._connect_pair(self.pair)
+
+    def _make_pair(self, ports: Ports) -> "PairRole | None":
+        if ports.pair is None:
+            return None
+        if not self.identity.is_in_pair:
+            ports.pair.files.discard()
+            return None
+        from vastskyd.node.pair_role import PairRole  # noqa: PLC0415 - slow to load
+
+        return PairRole(
+            self.identity, ports.pair, ports.kernel, self._peers, ports.clock, self._knows_later
+        )
+
+    def _connect_pair(self, pair: "PairRole") -> None:
+        self.departure.leave_pair = pair.leave
+        if pair.active is not None and (manager := self.manager) is not None:
+            pair.active.records, pair.active.execute = lambda: manager.records, manager.execute
+        if pair.standby is not None:
+            pair.standby.change_identity = self._change_identity
+            pair.standby.is_departing = self.departure.begun.is_set
+
+    async def _knows_later(self, terms: Terms) -> bool:
+        return self._storage is not None and await self._storage.database.knows_later(terms)
 
     def _make_departure(self, ports: Ports) -> Departure:
         contacts = partial(self._agent.export_clients, self.identity.port)
@@ -321,7 +294,7 @@ class ClusterNode:
             raise TypeError("a manager needs a database and an issuer")
         return supervisor.ManagerSupervisor(
             self.identity,
-            ports.database,
+            ports.database if self.pair is None else self.pair.database,
             self._peers,
             ports.clock,
             policy,
@@ -330,6 +303,7 @@ class ClusterNode:
             ports.shared,
             ports.ca,
             lambda: self.managers.generation,
+            None if self.pair is None else self.pair.active,
         )
 
     def tell(self, changed: Callable[[], None]) -> None:
@@ -347,6 +321,8 @@ class ClusterNode:
                 group.create_task(self.manager.run(), name="manager")
                 if self._members is not None:
                     group.create_task(self._change_managers(self._members), name="managers")
+            if self.pair is not None:
+                group.create_task(self.pair.run(self.progress, self._agent.report_fields))
             group.create_task(self._agent.run(), name="agent")
             group.create_task(self._histories.run(self.progress), name="histories")
             group.create_task(self._routes.run(), name="routes")
@@ -366,7 +342,9 @@ class ClusterNode:
             return False
         history = latest(self.identity.history, desired.history or self.identity.history)
         managed = with_managers(self.identity, leader, desired.managers)
-        changed = managed = msgspec.structs.replace(managed, history=history)
+        changed = managed = msgspec.structs.replace(
+            managed, history=history, standby_manager=desired.standby_manager
+        )
         if new := desired.settings:
             roles = with_manager_role(new.roles, Role.MANAGER in managed.roles)
             changed = msgspec.structs.replace(managed, rack=new.rack, roles=roles)
@@ -401,7 +379,25 @@ class ClusterNode:
         except UnreachableError as error:
             is_planned = self._agent.are_managers_off()
             self._routes.explain(error, self.identity.cluster, is_planned=is_planned)
+            if self.pair is not None and self.pair.standby is not None:
+                self.pair.standby.explain(error)
             raise
+
+    def in_pair(self) -> "PairRole":
+        """Returns this host's part in the pair, for a request that only such a host answers."""
+        identity = self.identity
+        if self.pair is None and identity.standby_manager:
+            raise ConflictError(
+                f"{identity.node} is neither the manager nor its standby manager",
+                hint=f"run the command on {identity.manager} or {identity.standby_manager}",
+            )
+        if self.pair is None:
+            raise no_standby_error()
+        return self.pair
+
+    def problems(self) -> tuple[str, ...]:
+        """Returns this host's own problems. Works without the manager."""
+        return (*self.progress.problems(), *(self.pair.problems() if self.pair else ()))
 
     async def _depart(self) -> None:
         await self.departure.begun.wait()
@@ -489,6 +485,8 @@ class ClusterNode:
             return await self._route_to_member(peer, request)
         if isinstance(request, peer_requests.CompareHistory):
             return self._histories.answer(peer, request)
+        if type(request) in peer_requests.PAIR_REQUESTS:
+            return await self._route_to_pair(peer, request)
         if isinstance(request, _StorageRequest):
             return await self._route_to_storage(peer, request)
         if isinstance(request, peer_requests.CheckProgress) and self._storage is not None:
@@ -508,7 +506,22 @@ class ClusterNode:
             return await self._agent.route(peer, request)
         if self.manager is None:
             raise UnreachableError(f"{self.identity.node}{NO_MANAGER}{self.managers.leader} is")
+        if isinstance(request, requests.SetFenceDevices):
+            dry_run = msgspec.structs.replace(request, dry_run=True)
+            await self.manager.route(peer, dry_run)  # no agent runs for an invalid request
+            await self.in_pair().check_devices(peer, request)
         return await self.manager.route(peer, request)
+
+    async def _route_to_pair(self, peer: NodeId, request: Record) -> Record:
+        me = self.identity
+        if not (isinstance(request, pair_requests.CheckManager) and peer == me.standby_manager):
+            return await self.in_pair().route(peer, request)
+        is_silent = await self._peers.is_silent(me.manager_addresses, me.manager_port, _WITNESS_S)
+        return pair_requests.ManagerChecked(
+            history=me.history.number,
+            is_silent=is_silent,
+            knows_later=await self._knows_later(request.terms),
+        )
 
     async def _route_to_member(self, peer: NodeId, request: _MemberRequest) -> Record:
         if peer not in self.managers.hosts or self._members is None:
@@ -521,7 +534,7 @@ class ClusterNode:
     async def _route_to_storage(self, peer: NodeId, request: _StorageRequest) -> Record:
         if self._storage is None:
             raise NotFoundError(f"{self.identity.node} does not have the storage role")
-        if isinstance(request, _PathRequest):
+        if isinstance(request, PathRequest):
             self._storage.database.check_head(request.terms)
         if isinstance(request, peer_requests.EndPaths):
             await self._storage.end_paths(peer, request.extent, request.epoch)
@@ -542,7 +555,10 @@ class ClusterNode:
             raise DeniedError(f"{peer} is not the manager")
         if isinstance(request, peer_requests.ReadSuperblocks):
             return await self._storage.superblocks(request)
-        return peer_requests.DiskDescribed(description=self._storage.description(request.disk))
+        description = self._storage.description(request.disk)
+        if self.pair is not None:
+            description = self.pair.with_last_commits(description)
+        return peer_requests.DiskDescribed(description=description)
 
     def _session_changed(self, node: NodeId, up: bool) -> None:
         if self.manager is not None:

@@ -232,6 +232,7 @@ class Host:
             shared=storage.shared,
             members=storage.members,
             generation=storage.generation,
+            pair=storage.pair,
             head_memory=DesiredStateFile(config.runtime_path / "head-state"),
         )
         dead_after_s = self._config.timeouts.dead_after_s
@@ -553,7 +554,7 @@ class Host:
         self._view_changed.clear()
 
     def _problems(self) -> tuple[str, ...]:
-        problems = [] if self._member is None else list(self._member.progress.problems())
+        problems = [] if self._member is None else list(self._member.problems())
         if fault := self._own_fault():
             problems = list(dict.fromkeys((f"{fault.message}: {fault.hint}", *problems)))
         if self._identity is not None and self._hub is not None:
@@ -571,6 +572,18 @@ class Host:
 
     async def load_key(self, request: requests.LoadKey) -> views.LoadedKey:
         return await across_restarts(lambda: self._node().load_key(request), self._since_s)
+
+    async def take_over(self, request: requests.TakeOver) -> views.Takeover:
+        taken = await self._node().in_pair().take_over(request)
+        if taken.changed and not request.dry_run:
+            await self._wait_until_usable(())
+        return taken
+
+    async def fence_node(self, request: requests.FenceNode) -> views.FenceTest:
+        tested = await self._node().in_pair().test_fence(request)
+        if tested.took_over and not request.dry_run:
+            await self._wait_until_usable(())
+        return tested
 
     def local(self) -> views.LocalView:
         identity = self._identity

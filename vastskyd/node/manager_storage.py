@@ -8,6 +8,7 @@ from typing import Final
 
 from vastskyd.config.settings import Config
 from vastskyd.directories import sync_directory
+from vastskyd.kernel.fence_agents import FenceAgentUnits
 from vastskyd.manager.cluster_ca import CaFiles
 from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.cluster.records import Role
@@ -16,8 +17,10 @@ from vastskyd.model.ids import NodeId
 from vastskyd.node import bootstrap
 from vastskyd.node.generation_file import GenerationFile
 from vastskyd.node.managers import Managers
+from vastskyd.peers.authorities import write_files
 from vastskyd.peers.ca import CertificateAuthority, ca_name
 from vastskyd.ports.host import Clock
+from vastskyd.ports.pair import PairPorts
 from vastskyd.ports.shared_records import SharedLimits
 from vastskyd.ports.transport import Runner
 from vastskyd.store.database_file import SqliteDatabaseFile, record_files
@@ -25,6 +28,7 @@ from vastskyd.store.etcd.gateway import Gateway
 from vastskyd.store.etcd.members import SOCKET, EtcdMembers
 from vastskyd.store.etcd.records import EtcdRecords
 from vastskyd.store.etcd.space import watch_space
+from vastskyd.store.pair_files import LocalPairFiles
 
 log = logging.getLogger(__name__)
 
@@ -33,7 +37,7 @@ _GENERATION: Final = "generation"
 
 class ManagerStorage:
     """`database`, `issuer` and `shared` are None on hosts without the manager role. Every host has
-    `members`, because any host can become a manager."""
+    `members` and `pair`, because any host can become a manager or its standby."""
 
     def __init__(self, identity: Identity, config: Config, clock: Clock, run: Runner) -> None:
         self._gateway = Gateway(SOCKET, SharedLimits.of(config.timeouts.dead_after_s))
@@ -48,18 +52,23 @@ class ManagerStorage:
             self._gateway,
             run,
         )
+        self._file = SqliteDatabaseFile(bootstrap.database(config))
+        write_ca = partial(write_files, bootstrap.ca_directory(config))
+        self._pair_files = LocalPairFiles(config.state_path, config.runtime_path, write_ca)
+        agents = FenceAgentUnits(config.runtime_path, identity.node)
+        self.pair = PairPorts(self._pair_files, self._file, agents)
         self.database: SqliteDatabaseFile | None = None
         self.issuer: CaFiles | None = None
         self.shared: EtcdRecords | None = None
         if is_manager:
             self.shared = EtcdRecords(identity.node, self._gateway, bootstrap.database(config))
-            self.database = SqliteDatabaseFile(bootstrap.database(config))
+            self.database = self._file
             self.issuer = CaFiles(
                 bootstrap.ca_directory(config),
                 clock,
                 partial(bootstrap.issuer, config, clock, may_lack=bool(identity.managers)),
             )
-        else:
+        elif not identity.is_in_pair:  # a standby's database shows what it has written alone
             _archive_database(config, clock)
 
     async def run(self, certificates_changed: asyncio.Event) -> None:
@@ -75,8 +84,8 @@ class ManagerStorage:
             group.create_task(watch_space(self._gateway))
 
     def close(self) -> None:
-        if self.database is not None:
-            self.database.close()
+        self._file.close()
+        self._pair_files.close()
         if self.shared is not None:
             self.shared.close()
 
@@ -90,12 +99,13 @@ def _archive_database(config: Config, clock: Clock) -> None:
 
 
 def delete_unneeded_secrets(identity: Identity, config: Config, keeper: NodeId | None) -> None:
-    """Deletes the CA and all records on a host without the manager role.
+    """Deletes the CA and all records on a host that is neither a manager nor its standby.
 
     `keeper` is the last leader that has shown that it has both. Unless that is still a manager,
     these files may be the last copy.
     """
-    if Role.MANAGER in identity.roles or keeper not in Managers(identity).hosts:
+    is_needed = Role.MANAGER in identity.roles or identity.is_in_pair
+    if is_needed or keeper not in Managers(identity).hosts:
         return
     try:
         files = [

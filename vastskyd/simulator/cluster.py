@@ -13,6 +13,7 @@ from vastskyd.model.cluster.network import EXPORT_PORT_FIRST
 from vastskyd.model.cluster.records import Cluster, Encryption, FailureDomain, Node, Role
 from vastskyd.model.ids import ClusterId, NodeId
 from vastskyd.node.cluster_node import ClusterNode, Ports, Tuning
+from vastskyd.ports.pair import PairPorts
 from vastskyd.simulator.loop import EPOCH_S
 from vastskyd.simulator.peers import PORT
 from vastskyd.simulator.store import MemoryStore
@@ -147,6 +148,8 @@ class DaemonCluster:
     def records(self) -> MemoryStore:
         """The manager's store, or the replicated store of several managers."""
         stores, shared = self.world.stores, self.world.shared
+        if self.identities.get(self.manager) and self.identities[self.manager].is_in_pair:
+            return stores[self.manager]  # a standby keeps the database with which it has led
         if local := next((store for store in stores.values() if store.records), None):
             return local
         return shared.records if shared.votes or len(self.managers) > 1 else stores[self.manager]
@@ -179,6 +182,7 @@ class DaemonCluster:
             members=ports.members,
             generation=ports.generation,
             head_memory=ports.head_memory,
+            pair=PairPorts(ports.pair_files, ports.database, ports.fence_agents),
         )
         member = self.members[ports.node] = ClusterNode(
             identity, node_ports, self.policy, self.tuning
@@ -196,11 +200,17 @@ class DaemonCluster:
         self.world.log(f"{identity.node} has the roles {identity.roles}")
         if Role.MANAGER in identity.roles:
             self.world.connect(identity.node)
-        else:  # as ManagerStorage.run does
+            if identity.is_in_pair and self._has_latest_history(identity):
+                self.manager = identity.node
+        else:  # as ManagerStorage does
             self.world.shared.stop(identity.node)
-            if self.world.stores[identity.node].records:
+            if self.world.stores[identity.node].records and not identity.is_in_pair:
                 self.world.stores[identity.node].archive()
         self.world.spawn(self._restart(identity.node))
+
+    def _has_latest_history(self, identity: Identity) -> bool:
+        numbers = (each.history.number for each in self.identities.values())
+        return identity.history.number == max(numbers)
 
     async def _restart(self, name: str) -> None:
         self.world.kill_daemon(name)

@@ -31,6 +31,7 @@ from vastskyd.simulator.kernel.smart import FakeSmart
 from vastskyd.simulator.kernel.write_cache import WriteCache
 from vastskyd.simulator.loop import SimClock, SimLoop, context_of
 from vastskyd.simulator.network import FakeNetwork
+from vastskyd.simulator.pair import FakeFenceAgents, FakePairFiles, FenceDevices, PairDisk
 from vastskyd.simulator.peers import PORT, SimPeers, keep_session
 from vastskyd.simulator.shared_records import (
     FakeGenerationMemory,
@@ -89,6 +90,8 @@ class DaemonPorts:
     head_memory: FakeDesiredStateMemory
     peers: SimPeers
     clock: SimClock
+    pair_files: FakePairFiles
+    fence_agents: FakeFenceAgents
 
 
 class Program(Protocol):
@@ -230,6 +233,8 @@ class World:
         self.hosts = self.network.hosts
         self.daemons: dict[str, Daemon] = {}
         self.stores: dict[str, MemoryStore] = {}
+        self.pair_disks: dict[str, PairDisk] = {}
+        self.fence_devices = FenceDevices()
         self.installations = Counter[str]()
         self.full_stores: dict[str, None] = {}
         self.shared = SharedMembers(self.network, self.spawn)
@@ -317,7 +322,7 @@ class World:
         )
         rng = self.rng(f"host:{name}")
         host = FakeHost(name, roles, addresses, media, self.network, rng, self.contents)
-        self.stores[name] = MemoryStore()
+        self.stores[name], self.pair_disks[name] = MemoryStore(), PairDisk()
         for other in self.hosts.values():
             if Role.MANAGER in (*roles, *other.roles):
                 self._connect(name, other.name)
@@ -440,6 +445,10 @@ class World:
             head_memory=self._head_memories.setdefault(name, FakeDesiredStateMemory()),
             peers=peers,
             clock=SimClock(self.rng(f"tokens:{name}:{self._lives}"), lambda: host.skew_s),
+            pair_files=FakePairFiles(
+                self.pair_disks[name], door, kernel.boot_id(), lambda: name in self.full_stores
+            ),
+            fence_agents=FakeFenceAgents(self.fence_devices, self, door),
         )
 
     def _commit_time_s(self, rng: random.Random) -> float:
@@ -529,7 +538,7 @@ class World:
         self.power_cut(host)
         self.installations[host] += 1
         self._factories.pop(host, None)
-        self.stores[host] = MemoryStore()
+        self.stores[host], self.pair_disks[host] = MemoryStore(), PairDisk()
         if host in self.shared.of(host).running:
             self.shared.unlinked.add(host)
         self.shared.stop(host)

@@ -36,13 +36,23 @@ class DatabaseAge:
         """Returns a commit that this host has seen, and that the sender's database lacks."""
         if desired.lineage is None:
             return None
-        if not (self._enrolled.lineage or self._enrolled.first_scan.is_set()):
-            with suppress(TimeoutError):
-                await asyncio.wait_for(self._enrolled.first_scan.wait(), _FIRST_SCAN_S)
+        await self._await_disks()
         terms, last = desired.lineage.terms, self._enrolled.lineage
         if last is not None and lacks(terms, last.stamp.number):
             return last.stamp
         return next(iter(self._ages.newer_than(terms, desired.storage.disks).values()), None)
+
+    async def knows_later(self, terms: Terms) -> bool:
+        """Returns whether this host or its disks have seen a commit that these terms lack."""
+        await self._await_disks()
+        stamps = [each.description.stamp for each in self._enrolled.all().values()]
+        stamps += [self._enrolled.lineage.stamp] if self._enrolled.lineage else []
+        return any(lacks(terms, stamp.number) for stamp in stamps if stamp)
+
+    async def _await_disks(self) -> None:
+        if not (self._enrolled.lineage or self._enrolled.first_scan.is_set()):
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self._enrolled.first_scan.wait(), _FIRST_SCAN_S)
 
     def check_head(self, terms: Terms) -> None:
         """Refuses a head that follows an outdated database. After a reboot, it may have had no disk

@@ -89,7 +89,9 @@ class Site(CertifiedCluster):
         peers.reaches = lambda peer: reaches(peer) and self.share_ca(me, peer)
         peers.by_address = lambda peer, at: find(peer, at) if self.share_ca(me, peer) else None
         peers.admits = lambda peer: admits(peer) and _is_listed(member, peer)
-        if member.manager is None:  # as delete_unneeded_secrets does, only sooner
+        if (
+            member.manager is None and not member.pair
+        ):  # as delete_unneeded_secrets does, only sooner
             self.ca_files.pop(me, None)
             self.world.stores[me].copy = {}
         return member
@@ -116,6 +118,10 @@ class Site(CertifiedCluster):
                 return await self._init(host, request)
             case requests.JoinCluster():
                 return await self._join(host, request)
+            case requests.TakeOver():
+                return await self._in_daemon(host, lambda m: m.in_pair().take_over(request))
+            case requests.FenceNode():
+                return await self._in_daemon(host, lambda m: m.in_pair().test_fence(request))
         if host not in self.members:
             raise await reinstallation.no_cluster_error(self, host)
         attempt = partial(self._forward, host, with_key(request, self._clock))
@@ -127,8 +133,11 @@ class Site(CertifiedCluster):
         super()._change_identity(identity)
 
     async def _forward(self, host: str, request: Record) -> Record:
+        return await self._in_daemon(host, lambda member: member.forward(request))
+
+    async def _in_daemon(self, host, call):
         if (daemon := self.world.daemons.get(host)) and host in self.members:
-            task = daemon.door.spawn(self.members[host].forward(request))
+            task = daemon.door.spawn(call(self.members[host]))
             await asyncio.wait((task,))
             if not (task.cancelled() or isinstance(task.exception(), DaemonCrash)):
                 return task.result()
@@ -141,7 +150,7 @@ class Site(CertifiedCluster):
         if member := self.members.get(host):
             view = replace(view, node=host, cluster_name=self.name, roles=member.identity.roles)
         if member and host in self.world.daemons:
-            volumes, problems = member.local_volumes(), tuple(member.progress.problems())
+            volumes, problems = member.local_volumes(), member.problems()
             view = replace(view, connected=member.connected, volumes=volumes, problems=problems)
         return view
 

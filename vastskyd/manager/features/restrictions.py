@@ -25,6 +25,7 @@ from vastskyd.model.errors import BusyError, ConflictError, VastskyError
 from vastskyd.model.protocol.certificates import ChangeAddresses, IssueCertificate, NoteCertificates
 from vastskyd.model.protocol.manager_requests import (
     KeepCa,
+    NoteFenced,
     NoteManagers,
     NoteManagerStep,
     RetryManagers,
@@ -36,6 +37,7 @@ INTERNAL: Final = (
     IssueCertificate,
     KeepCa,
     NoteCertificates,
+    NoteFenced,
     NoteManagers,
     NoteManagerStep,
     RetryManagers,

@@ -15,8 +15,10 @@ from vastskyd.manager.age_monitor import OutdatedError
 from vastskyd.manager.certificates import ClusterCa
 from vastskyd.manager.commands.join import Issuer
 from vastskyd.manager.founding import FoundingMode, are_founding_records
+from vastskyd.manager.leadership.gate import Gate
 from vastskyd.manager.leadership.lease import Lease
 from vastskyd.manager.leadership.rivals import Rivals
+from vastskyd.manager.leadership.saved_access import SavedAccess
 from vastskyd.manager.leadership.standby import Standby
 from vastskyd.manager.recovery_mode import RecoveryMode
 from vastskyd.manager.service import Manager
@@ -77,6 +79,7 @@ class ManagerSupervisor:
         shared: SharedRecords | None = None,
         ca: ClusterCa | None = None,
         followed_generation: Callable[[], int] = lambda: 0,
+        gate: Gate | None = None,
     ) -> None:
         """`shared` is the replicated store, which replaces `database` if there are several
         managers. It is None on a host that cannot become one of several managers.
@@ -95,7 +98,8 @@ class ManagerSupervisor:
         self._switching = asyncio.Lock()
         self._started_s = clock.monotonic_s()
         self._contacts = FirstContacts(self._started_s)
-        self._saved = database.access()
+        self._saved = SavedAccess(database, self._watchdog)
+        self._gate = gate
         self._ca = ca
         self._followed_generation = followed_generation
         self.rivals = Rivals(identity, peers, clock)
@@ -310,7 +314,7 @@ class ManagerSupervisor:
         """Runs the active service until it is replaced."""
         self._replaced.clear()
         self._ended.clear()
-        self._save_access()
+        self._saved.follow(self.records)
         self._report_missing_ca()
         running = asyncio.create_task(self._run_service(self._current), name="manager's place")
         others = [
@@ -339,7 +343,9 @@ class ManagerSupervisor:
             store = await service.run()
             self._lease.held_s = max(self._lease.held_s, service.followed_s)
             return store
-        may_have_rivals = self._shares or self._identity.history.number
+        may_have_rivals = self._shares or bool(self._identity.history.number)
+        if isinstance(service, Manager) and self._gate is not None:
+            may_have_rivals = await self._gate.await_lead()
         if isinstance(service, Manager) and may_have_rivals:
             if self._clock.monotonic_s() - self._lease.held_s > _SEARCHED_S:
                 await self.rivals.search(service.records)
@@ -413,11 +419,17 @@ class ManagerSupervisor:
         return self.is_member(node) or (known is not None and known.is_expected)
 
     async def admit(self, request: peer_requests.Join) -> peer_requests.Joined:
+        self._check_gate()
         joined = await self._current.admit(request)
-        self._save_access()
+        self._saved.follow(self.records)
         return joined
 
+    def _check_gate(self) -> None:
+        if self._gate is not None and isinstance(self._current, Manager):
+            self._gate.check_leading()
+
     async def route(self, peer: NodeId, request: Record) -> Record:
+        self._check_gate()
         if isinstance(request, requests.ShowJob):  # a host may wait for the job that removes it
             return await self._current.execute(request)
         if self.admits(peer) and not self.is_member(peer):
@@ -451,17 +463,6 @@ class ManagerSupervisor:
                 return bool(known.cluster) and access_of(known).trusts(peer)
         return True
 
-    def _save_access(self) -> None:
-        """Saves changed access settings. After an error, the next request or start tries again."""
-        records = self.records
-        if records and records.cluster and (access := access_of(records)) != self._saved:
-            try:
-                self._database.save_access(access)
-                self._saved, problem = access, ""
-            except DeviceError as error:
-                problem = error.message
-            self._watchdog.tell("saving the access settings", problem)
-
     def _report_missing_ca(self) -> None:
         problem = ""
         if self.records is not None and not self.records.authority:
@@ -473,6 +474,7 @@ class ManagerSupervisor:
 
     async def execute(self, request: Record) -> Record:
         """Answers any request of ADMIN_REQUESTS."""
+        self._check_gate()
         match request:
             case requests.ShowRecovery():
                 return await self._show(request)
@@ -483,7 +485,7 @@ class ManagerSupervisor:
                 async with self._switching:
                     return await self._finish(request)
         answer = await self._current.execute(request)
-        self._save_access()
+        self._saved.follow(self.records)
         return answer
 
     # --- recovery ---------------------------------------------------------------------------

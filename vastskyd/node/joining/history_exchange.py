@@ -62,7 +62,7 @@ class HistoryExchange:
     async def run(self, watchdog: Watchdog) -> None:
         """Runs until cancelled, unless this host has nothing to announce and no rival to find."""
         is_elected = self._manager is not None and self._managers.are_several
-        while is_elected or self._identity.history.number:
+        while is_elected or self._identity.history.number or self._identity.is_in_pair:
             await self._clock.sleep(_INTERVAL_S * watchdog.slowdown)
             async with watchdog.turn(_NAME):
                 nodes = sorted(self._uninformed & self._peers.connected())
@@ -120,11 +120,11 @@ class HistoryExchange:
         is_named = any(each.node == identity.node for each in theirs.managers)
         if theirs.history.number <= identity.history.number or is_named or not theirs.managers:
             return self._own()
-        is_trusted = peer in self._managers.hosts
+        is_trusted = peer in self._managers.hosts or peer == identity.standby_manager
         if manager is not None and records is not None:
             is_trusted |= manager.rivals.reported_by(peer, theirs, records)
         if is_trusted and theirs.reaches_manager:
-            log.warning("the cluster was recovered on %s; rejoining it", theirs.history.node)
+            log.warning("the cluster has continued on %s; rejoining it", theirs.history.node)
             self._change_identity(_following(identity, theirs))
         return self._own()
 
@@ -135,6 +135,7 @@ async def _answer_of(call: Awaitable[tuple[Record, str]]) -> Record:
 
 def _following(identity: Identity, theirs: CompareHistory) -> Identity:
     first, *others = theirs.managers
+    has_taken_over = first.node == identity.standby_manager and not others
     return msgspec.structs.replace(
         identity,
         roles=with_manager_role(identity.roles, False),
@@ -143,4 +144,5 @@ def _following(identity: Identity, theirs: CompareHistory) -> Identity:
         manager_port=first.port,
         managers=theirs.managers if others else (),
         history=theirs.history,
+        standby_manager=identity.manager if has_taken_over else identity.standby_manager,
     )

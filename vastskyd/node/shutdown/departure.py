@@ -115,6 +115,7 @@ class Departure:
     ) -> None:
         self.begun = asyncio.Event()
         self.unit_volumes: list[str] = []
+        self.leave_pair: Callable[[], Awaitable[None]] | None = None
         self._node = node
         self._agent = agent
         self._client = client
@@ -210,6 +211,8 @@ class Departure:
             if self._head is not None:
                 await self._head.remove_volumes()
             await self._dependents.await_removals()
+        if self.leave_pair is not None and self.begun.is_set():
+            await self.leave_pair()
 
     async def answer(self, host: NodeId) -> Reliance:
         """Returns how this host relies on another one, which is shutting down."""

@@ -1,0 +1,250 @@
+"""Keeps the standby manager's copy of the records current, or tells the manager that it cannot."""
+
+import asyncio
+import logging
+import math
+from collections.abc import Sequence
+from contextlib import suppress
+
+import msgspec
+from msgspec.structs import replace
+
+from vastskyd.manager.state.cluster_state import ClusterState, read
+from vastskyd.model.ages import lacks
+from vastskyd.model.cluster.identity import Identity
+from vastskyd.model.errors import ConflictError, DamagedError, VastskyError
+from vastskyd.model.protocol.pair_requests import (
+    PATIENCE_S,
+    WINDOW_S,
+    Change,
+    FollowRecords,
+    RecordChanges,
+    Withdraw,
+)
+from vastskyd.model.units import GIB
+from vastskyd.ports.host import Clock
+from vastskyd.ports.pair import CopyNote, CopyState, PairFiles
+from vastskyd.ports.peers import Peers
+from vastskyd.ports.tasks import cancel_all
+
+log = logging.getLogger(__name__)
+
+# The records of 100,000 volumes take a tenth of this.
+COPY_MAX_BYTES = GIB
+_CALL_S = 5.0
+_LIFE_DIGITS = 16
+# How long the manager may wait for this host's disk. With fencing it is longer, because a
+# withdrawal also suspends the automatic takeover.
+_STORE_S, _FENCED_STORE_S = 0.8 * PATIENCE_S, 5.0
+# Nothing waits for a copy that is not synchronous, unless the manager boots meanwhile.
+_BACKGROUND_STORE_S = 60.0
+# Each new attempt can delay the manager again, so the pause doubles while failures recur.
+_PAUSE_FIRST_S, _PAUSE_MAX_S, _RECURRENCE_S = 1.0, 60.0, 300.0
+_OUTLINE = ("cluster", "generation", "nodes", "pair")
+
+
+class _OlderRecordsError(ConflictError):
+    """The manager's database was rolled back, so this copy is the better one."""
+
+
+class _Contact(msgspec.Struct, frozen=True):
+    """When a poll was sent, by both clocks."""
+
+    monotonic_s: float
+    wall_s: float
+
+
+class RecordCopy:
+    """`outline` has the copy's records of the cluster and its hosts. `problem` says why the copy is
+    not current, and `pause_s` how long to wait before the next poll."""
+
+    def __init__(
+        self, identity: Identity, files: PairFiles, peers: Peers, clock: Clock, boot_id: str
+    ) -> None:
+        self._manager, self._history = identity.manager, identity.history.number
+        self._files = files
+        self._peers = peers
+        self._clock = clock
+        self._boot_id = boot_id
+        self._life, self._sequence = clock.new_token(_LIFE_DIGITS), 0
+        self._position = ("", 0)
+        self._contact: _Contact | None = None
+        self._failed_s, self._last_pause_s = -math.inf, 0.0
+        self.problem, self.pause_s = "", 0.0
+        self.outline = ClusterState()
+        with suppress(VastskyError):  # the next copy replaces it
+            self._read_outline()
+
+    @property
+    def state(self) -> CopyState | None:
+        state = self._files.copy_state()
+        return state if state and state.history == self._history else None
+
+    def read(self) -> ClusterState:
+        return read(self._files.copy_rows())
+
+    def _read_outline(self) -> None:
+        kinds = _OUTLINE if self.state else ()
+        self.outline = read(row for kind in kinds for row in self._files.copy_rows(kind))
+
+    @property
+    def silence_s(self) -> float:
+        """The time since the last poll on which an automatic takeover may rest. The monotonic clock
+        stops while a host is suspended, and the other one may be set."""
+        if (contact := self._contact) is None:
+            return math.inf
+        wall_s = abs(self._clock.now_s() - contact.wall_s)
+        return max(self._clock.monotonic_s() - contact.monotonic_s, wall_s)
+
+    @property
+    def window_left_s(self) -> float:
+        return WINDOW_S - self.silence_s
+
+    # --- polling ----------------------------------------------------------------------------
+
+    async def poll(self, *, may_fence: bool) -> bool:
+        """Fetches and stores the next changes. Returns whether the manager has answered."""
+        self.pause_s = 0.0
+        if not may_fence:  # this poll shortens the manager's hold
+            self._contact = None
+        try:
+            batch, sent = await self._fetch(may_fence)
+        except DamagedError as error:
+            await self._give_up(error.message)
+            return True
+        except VastskyError as error:
+            log.debug("polling the manager: %s", error.message)
+            return False
+        try:
+            is_in_time = await self._store(batch, sent, may_fence)
+        except VastskyError as error:
+            await self._give_up(error.message, is_better=isinstance(error, _OlderRecordsError))
+            return True
+        if is_in_time:
+            self._position = batch.term, batch.number
+            self._note_contact(sent, batch.is_synchronous, may_fence)
+        else:
+            await self._give_up(self.problem)
+        return True
+
+    async def _fetch(self, may_fence: bool) -> tuple[RecordChanges, _Contact]:
+        """Returns a whole batch, and when its last page was requested."""
+        term, number = self._position
+        request = FollowRecords(
+            life=self._life, sequence=0, term=term, number=number, may_fence=may_fence
+        )
+        changes: list[Change] = []
+        size_bytes = 0
+        while True:
+            sent = _Contact(self._clock.monotonic_s(), self._clock.now_s())
+            request = replace(request, sequence=self._next_sequence())
+            answer = await self._peers.call(self._manager, request, _CALL_S)
+            page = msgspec.convert(answer, RecordChanges)
+            changes += page.changes
+            size_bytes += sum(len(content or b"") + 1 for _, _, content in page.changes)
+            if size_bytes > COPY_MAX_BYTES:
+                raise DamagedError("the manager's records are larger than 1 GiB")
+            if page.next_offset <= request.offset or not page.changes:
+                return replace(page, changes=tuple(changes)), sent
+            request = replace(request, term=page.term, batch=page.batch, offset=page.next_offset)
+
+    def _next_sequence(self) -> int:
+        self._sequence += 1
+        return self._sequence
+
+    def _note_contact(self, sent: _Contact, is_synchronous: bool, may_fence: bool) -> None:
+        self._contact = sent if is_synchronous and may_fence else None
+        if is_synchronous:
+            self._files.save_note(CopyNote(polled_s=sent.wall_s))
+            self.problem = ""
+
+    # --- storing ----------------------------------------------------------------------------
+
+    async def _store(self, batch: RecordChanges, sent: _Contact, may_fence: bool) -> bool:
+        """Returns False if the disk was so slow that this host has withdrawn."""
+        old = self.state
+        new = CopyState(
+            history=self._history,
+            boot_id=self._boot_id,
+            requested_s=sent.wall_s,
+            is_synchronous=batch.is_synchronous,
+            handed_over=batch.handed_over,
+        )
+        is_same = old is not None and replace(old, requested_s=sent.wall_s) == new
+        if is_same and not (batch.changes or batch.is_complete):
+            return True
+        if batch.is_complete:
+            self._check_age(batch.changes)
+        storing = asyncio.create_task(
+            self._files.save_copy(new, batch.changes, replace=batch.is_complete), name="copy"
+        )
+        try:
+            is_in_time = await self._await_disk(storing, _limit_s(batch, may_fence))
+        finally:
+            await cancel_all(storing)
+        self._read_outline()
+        return is_in_time
+
+    async def _await_disk(self, storing: asyncio.Task[None], limit_s: float | None) -> bool:
+        done, _ = await asyncio.wait((storing,), timeout=limit_s)
+        while not storing.done():  # repeatedly, because the manager may boot meanwhile
+            await self._withdraw("its system disk is too slow")
+            await asyncio.wait((storing,), timeout=_CALL_S)
+        storing.result()
+        return bool(done)
+
+    def _check_age(self, rows: Sequence[Change]) -> None:
+        found = read((kind, key, each) for kind, key, each in rows if kind == "generation" and each)
+        theirs, ours = found.generation.get("manager"), self.outline.generation.get("manager")
+        if theirs and ours and ours.terms and lacks(theirs.terms, ours.terms[-1][1]):
+            raise _OlderRecordsError(
+                f"the database of {self._manager} is older than its copy, as after a rollback;"
+                f" switch {self._manager} off, and run `vastskyctl cluster take-over --force` on"
+                " the standby manager"
+            )
+
+    # --- withdrawing ------------------------------------------------------------------------
+
+    async def _give_up(self, cause: str, *, is_better: bool = False) -> None:
+        now_s = self._clock.monotonic_s()
+        before_s = self._last_pause_s if now_s - self._failed_s < _RECURRENCE_S else 0.0
+        self.pause_s = self._last_pause_s = min(_PAUSE_MAX_S, max(_PAUSE_FIRST_S, 2 * before_s))
+        self._failed_s = now_s
+        if (state := self.state) and state.handed_over and not is_better:
+            with suppress(VastskyError):  # until then, it would take over without force
+                await self._files.discard_copy()
+        await self._withdraw(cause, allows_start=not is_better)
+
+    async def _withdraw(self, cause: str, *, allows_start: bool = True) -> None:
+        if cause != self.problem:
+            log.warning("this standby manager cannot keep its copy current: %s", cause)
+        self.problem, self._contact, self._position = cause, None, ("", 0)
+        self._files.save_note(replace(self._files.note(), is_outdated=True))
+        state = self.state
+        allows_start = allows_start and not (state and state.handed_over)
+        await self._send(Withdraw(life="", sequence=0, cause=cause, allows_start=allows_start))
+
+    async def release(self) -> None:
+        """Lets the manager continue and boot without this host, which is shutting down."""
+        self._contact = None
+        if (state := self.state) is not None and state.handed_over:
+            return
+        if state is not None:
+            try:
+                await self._files.save_copy(replace(state, released=True))
+            except VastskyError:
+                await self._files.discard_copy()
+        await self._send(Withdraw(life="", sequence=0, is_final=True))
+
+    async def _send(self, request: Withdraw) -> None:
+        with suppress(VastskyError):  # the manager's hold then runs out
+            request = replace(request, life=self._life, sequence=self._next_sequence())
+            await self._peers.call(self._manager, request, _CALL_S)
+
+
+def _limit_s(batch: RecordChanges, may_fence: bool) -> float | None:
+    if batch.handed_over:  # the manager has stopped, and does not wait
+        return None
+    if not batch.is_synchronous:
+        return _BACKGROUND_STORE_S
+    return _FENCED_STORE_S if may_fence else _STORE_S

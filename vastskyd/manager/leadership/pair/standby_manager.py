@@ -1,0 +1,274 @@
+"""Runs the standby manager's side of a pair, and decides when it takes over."""
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+
+from msgspec.structs import replace
+
+from vastskyd.manager.leadership.pair.fencer import Fencer
+from vastskyd.manager.leadership.pair.record_copy import RecordCopy
+from vastskyd.manager.leadership.pair.witnesses import ask_witnesses
+from vastskyd.manager.rebuild.takeover import Testimony, assess, take_over
+from vastskyd.manager.state.access import access_of
+from vastskyd.manager.state.cluster_state import ClusterState
+from vastskyd.model.ages import Terms
+from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.identity import Identity
+from vastskyd.model.cluster.pairs import TAKE_OVER, FenceDevice
+from vastskyd.model.cluster.records import Node
+from vastskyd.model.disk_selection import FROM_DISKS
+from vastskyd.model.errors import ConflictError, UnreachableError, VastskyError
+from vastskyd.model.manager_role import with_manager_role
+from vastskyd.model.protocol.pair_requests import PATIENCE_S, SILENT_S
+from vastskyd.ports.host import Clock
+from vastskyd.ports.pair import CopyState, Lead, PairPorts
+from vastskyd.ports.peers import Peers
+
+log = logging.getLogger(__name__)
+
+# The manager fences after 5.5 s, so that it wins when only the network has failed.
+FENCE_DELAY_S = 15.0
+_RETRY_S = 0.5
+# The time for a test's first poll, which may follow one that is in progress.
+_ARMING_S = 10.0
+
+
+class StandbyManager:
+    """`knows_later` returns whether this host has seen a commit that these terms lack. The
+    attributes `change_identity` and `is_departing` are set before `step` is called."""
+
+    def __init__(
+        self,
+        identity: Identity,
+        ports: PairPorts,
+        fencer: Fencer,
+        peers: Peers,
+        clock: Clock,
+        boot_id: str,
+        knows_later: Callable[[Terms], Awaitable[bool]],
+    ) -> None:
+        self.change_identity: Callable[[Identity], None] = lambda _: None
+        self.is_departing: Callable[[], bool] = lambda: False
+        self.copy = RecordCopy(identity, ports.files, peers, clock, boot_id)
+        self._identity = identity
+        self._ports = ports
+        self._fencer = fencer
+        self._peers = peers
+        self._clock = clock
+        self._boot_id = boot_id
+        self._knows_later = knows_later
+        self._deciding = asyncio.Lock()  # a poll during a takeover would let the manager lead
+        self._has_ended = self._is_testing = False
+
+    async def step(self) -> None:
+        async with self._deciding:
+            may_fence = self._is_testing or self.copy.outline.the_pair().is_fenced
+            if self._has_ended:
+                pause_s = PATIENCE_S
+            elif await self.copy.poll(may_fence=may_fence):
+                pause_s = self.copy.pause_s
+            else:
+                await self._take_over_if_safe()
+                pause_s = _RETRY_S
+        if pause_s:
+            await self._clock.sleep(pause_s)
+
+    async def leave(self) -> None:
+        """Gives up the right to take over, at the end of this host's shutdown."""
+        self._has_ended, had_ended = True, self._has_ended
+        with suppress(VastskyError, TimeoutError):  # the manager's hold then runs out
+            async with asyncio.timeout(_ARMING_S), self._deciding:
+                if not had_ended:
+                    await self.copy.release()
+
+    def explain(self, error: UnreachableError) -> None:
+        """Names the command that replaces an unreachable manager."""
+        manager = self._identity.manager
+        if manager in self._peers.connected() or self.copy.state is None:
+            return
+        error.hint = (
+            f"check vastskyd on {manager}; if that host is off, continue on this standby manager"
+            f" with {TAKE_OVER}"
+        )
+        if self.copy.window_left_s > 0:
+            error.hint = (
+                f"this standby manager takes over within {self.copy.window_left_s:.0f} s if"
+                f" {manager} is silent and can be switched off. Otherwise {error.hint}"
+            )
+
+    # --- what the hosts know ----------------------------------------------------------------
+
+    def _manager(self) -> Node:
+        """Returns the manager's host, at the addresses that this one connects to."""
+        identity, outline = self._identity, self.copy.outline
+        known = outline.node(identity.manager)
+        return replace(known, addresses=identity.manager_addresses, port=identity.manager_port)
+
+    def _usable_copy(self) -> CopyState:
+        state, outline, me = self.copy.state, self.copy.outline, self._identity
+        if self._has_ended:
+            raise ConflictError("this host is shutting down, or is already taking over")
+        if state is None or not outline.cluster:
+            raise ConflictError(
+                f"{me.node} has no copy of the manager's records",
+                hint=f"start {me.manager}; if it is lost, run {FROM_DISKS}",
+            )
+        cluster = outline.the_cluster()
+        if (cluster.manager, cluster.standby_manager) != (me.manager, me.node):
+            raise ConflictError(
+                f"{me.node} is no longer the standby manager", hint=f"start {me.manager}"
+            )
+        return state
+
+    async def _testimony(self) -> Testimony:
+        """Returns what all reachable hosts know, including this one."""
+        outline, me = self.copy.outline, self._identity
+        is_silent, knows_later, others = await asyncio.gather(
+            self._fencer.is_silent(self._manager()),
+            self._knows_later(outline.generation["manager"].terms),
+            ask_witnesses(self._peers, outline, me.history.number),
+        )
+        return replace(
+            others,
+            reach_manager=(*[me.node] * (not is_silent), *others.reach_manager),
+            know_later=(*[me.node] * knows_later, *others.know_later),
+        )
+
+    # --- without a command ------------------------------------------------------------------
+
+    async def _take_over_if_safe(self) -> None:
+        state, copy = self.copy.state, self.copy
+        is_due = copy.silence_s >= FENCE_DELAY_S - SILENT_S and copy.window_left_s > SILENT_S
+        may_fence = is_due and copy.outline.the_pair().is_fenced
+        if state is None or self.is_departing() or not (state.handed_over or may_fence):
+            return
+        self._usable_copy()
+        testimony = await self._testimony()
+        if testimony.reach_manager or testimony.know_later:
+            return
+        records = self._complete_records()  # a damaged copy must not cost a fence
+        if state.handed_over:
+            self._take_over(records, testimony, "it has shut down")
+        elif not await self._fencer.is_cut_off(records):
+            manager = self._manager()
+            devices = records.the_pair().tested_devices(manager.id)
+            device = await self._fencer.power_cycle(manager, devices, copy.window_left_s)
+            if device is not None and copy.window_left_s > 0:
+                why = f"it had stopped answering, and was switched off with {device.agent}"
+                self._take_over(records, testimony, why)
+
+    # --- commands ---------------------------------------------------------------------------
+
+    async def take_over(self, request: requests.TakeOver) -> views.Takeover:
+        async with self._deciding:
+            state, manager = self._usable_copy(), self._identity.manager
+            testimony = await self._testimony()
+            if reached_by := ", ".join(testimony.reach_manager):
+                raise ConflictError(
+                    f"{manager} is running: it answers {reached_by}",
+                    hint=f"start vastskyd on {manager}, or repair the network. To move the manager,"
+                    f" shut {manager} down",
+                )
+            records = self._complete_records()
+            view = self._assess(state, records, testimony)
+            if view.risks and not (request.force or request.dry_run):
+                raise ConflictError(
+                    "; ".join(view.risks), hint=f"start {manager}, or accept that with --force"
+                )
+            if not request.dry_run:
+                how = "forced the takeover" if view.risks else "confirmed that it is off"
+                self._take_over(records, testimony, f"the administrator has {how}")
+            return view
+
+    def _assess(
+        self, state: CopyState, records: ClusterState, testimony: Testimony
+    ) -> views.Takeover:
+        me, note = self._identity, self._ports.files.note()
+        doubt = ""
+        if state.released:
+            doubt = f"{me.node} has shut down since its copy was current"
+        elif state.boot_id != self._boot_id and not state.handed_over:
+            doubt = f"{me.node} has rebooted since its copy was current"
+        elif note.is_outdated or not state.is_synchronous:
+            doubt = f"{me.node} has not kept its copy current"
+        polled_s = max(state.requested_s, note.polled_s)
+        return assess(records, testimony, polled_s, polled_s + PATIENCE_S, doubt)
+
+    async def test_fence(self, request: requests.FenceNode) -> views.FenceTest:
+        self._usable_copy()
+        manager = self._manager()
+        pair = self.copy.outline.the_pair()
+        number, device = await self._fencer.prepare_test(pair, manager, request)
+        if not request.dry_run:
+            self._is_testing = True
+            try:
+                await self._test(manager, device)
+            finally:
+                self._is_testing = False
+        return views.FenceTest(node=manager.id, agent=device.agent, device=number, took_over=True)
+
+    async def _test(self, manager: Node, device: FenceDevice) -> None:
+        """Takes over as after a fence, so the manager must first have begun its longer hold."""
+        end_s = self._clock.monotonic_s() + _ARMING_S
+        while self.copy.silence_s > PATIENCE_S and self._clock.monotonic_s() < end_s:
+            await self._clock.sleep(_RETRY_S)
+        async with self._deciding:
+            self._usable_copy()
+            testimony = await self._testimony()
+            if self.copy.silence_s > _ARMING_S or testimony.know_later:
+                raise ConflictError(
+                    f"{self._identity.node} has no current copy of the records, and could not take"
+                    " over",
+                    hint="see `vastskyctl status`",
+                )
+            records = self._complete_records()
+            await self._fencer.test(manager, device, self.copy.window_left_s)
+            if self.copy.window_left_s <= 0:
+                raise ConflictError(
+                    f"{device.agent} is too slow for an automatic takeover",
+                    hint=f"wait until {manager.id} has booted, or run {TAKE_OVER}",
+                )
+            why = f"it was switched off with {device.agent} as a test"
+            self._take_over(records, testimony, why, tested=device)
+
+    # --- taking over ------------------------------------------------------------------------
+
+    def _complete_records(self) -> ClusterState:
+        records = self.copy.read()
+        if records.the_cluster().ca.ends_s and not records.authority:
+            raise ConflictError(
+                f"{self._identity.node} has not received the cluster's CA",
+                hint=f"start {self._identity.manager}; if it is lost, run {FROM_DISKS}",
+            )
+        return records
+
+    def _take_over(
+        self, copy: ClusterState, testimony: Testimony, why: str, tested: FenceDevice | None = None
+    ) -> None:
+        """Until the identity is stored, which comes last, this host remains the standby."""
+        me, files, now_s = self._identity, self._ports.files, self._clock.now_s()
+        log.warning("taking over from the manager %s, because %s", me.manager, why)
+        records = take_over(copy, testimony, me.history, now_s, why, tested)
+        rows = {(kind, key): content for kind, key, content in files.copy_rows()}
+        for name in records.deletes():
+            rows.pop(name, None)
+        rows |= {(kind, key): content for kind, key, content in records.puts()}
+        if kept := records.authority.get("ca"):
+            files.install_ca(kept.texts)
+        self._ports.database.replace(tuple((*name, each) for name, each in rows.items()), now_s)
+        self._ports.database.save_access(access_of(records))
+        files.save_lead(Lead(boot_id=self._boot_id, alone=True))
+        self.change_identity(
+            replace(
+                me,
+                roles=with_manager_role(me.roles, True),
+                manager=me.node,
+                manager_addresses=me.addresses,
+                manager_port=me.port,
+                standby_manager=me.manager,
+                history=records.the_cluster().history,
+            )
+        )
+        self._has_ended = True

@@ -1,0 +1,203 @@
+"""Assembles a host's part in a pair: that of the manager, or that of its standby manager."""
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Coroutine
+from typing import Any
+
+from msgspec.structs import replace
+
+from vastskyd.manager import old_records
+from vastskyd.manager.leadership.pair.active_manager import ActiveManager
+from vastskyd.manager.leadership.pair.fencer import QUERY_INTERVAL_S, QUERY_S, Fencer
+from vastskyd.manager.leadership.pair.replicated_database import ReplicatedDatabase
+from vastskyd.manager.leadership.pair.replication import Replication
+from vastskyd.manager.leadership.pair.standby_manager import StandbyManager
+from vastskyd.manager.rebuild.takeover import with_last_commits
+from vastskyd.manager.state.cluster_state import ClusterState
+from vastskyd.model.ages import Terms
+from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.identity import Identity
+from vastskyd.model.cluster.pairs import FenceDevice
+from vastskyd.model.errors import DeniedError, InvalidError, UnreachableError, VastskyError
+from vastskyd.model.ids import NodeId
+from vastskyd.model.ondisk.disk_metadata import DiskDescription
+from vastskyd.model.protocol import pair_requests
+from vastskyd.model.protocol.pair_requests import POLL_S
+from vastskyd.model.record import Record
+from vastskyd.model.state.pair_report import PairReport
+from vastskyd.ports.host import Clock, Kernel
+from vastskyd.ports.pair import PairPorts
+from vastskyd.ports.peers import Peers
+from vastskyd.ports.watchdog import Watchdog
+
+log = logging.getLogger(__name__)
+
+_CHECK_S = QUERY_S + 10.0
+
+
+class PairRole:
+    """Exactly one of `active` and `standby` is set. The manager must use `database`."""
+
+    def __init__(
+        self,
+        identity: Identity,
+        ports: PairPorts,
+        kernel: Kernel,
+        peers: Peers,
+        clock: Clock,
+        knows_later: Callable[[Terms], Awaitable[bool]],
+    ) -> None:
+        self._identity = identity
+        self._ports = ports
+        self._peers = peers
+        self._clock = clock
+        self._fencer = Fencer(ports.agents, peers, clock, kernel.volume_target.linked_networks)
+        self._faults: tuple[str, ...] = ()
+        self._queried: tuple[list[FenceDevice], float] = [], 0.0
+        self._replication: Replication | None = None
+        self.active: ActiveManager | None = None
+        self.standby: StandbyManager | None = None
+        self.database = ports.database
+        if identity.node == identity.manager:
+            self.other = identity.standby_manager
+            self._replication = Replication(self.other, ports.files, clock, kernel.boot_id())
+            self.database = ReplicatedDatabase(ports.database, self._replication)
+            self.active = ActiveManager(identity, self._replication, self._fencer, peers, clock)
+        else:
+            self.other = identity.manager
+            self.standby = StandbyManager(
+                identity, ports, self._fencer, peers, clock, kernel.boot_id(), knows_later
+            )
+
+    @property
+    def _side(self) -> ActiveManager | StandbyManager:
+        if (side := self.active or self.standby) is None:
+            raise TypeError("a host of a pair has one of the two parts")
+        return side
+
+    async def run(self, watchdog: Watchdog, report: Callable[..., None]) -> None:
+        """Runs until cancelled. `report` sets fields of this host's reports."""
+
+        async def repeat(name: str, step: Callable[[], Coroutine[Any, Any, None]]) -> None:
+            while True:
+                async with watchdog.turn(name):
+                    await step()
+
+        async def publish() -> None:
+            report(pair=self._report())
+            await self._clock.sleep(POLL_S)
+
+        try:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(repeat("standby manager", self._side.step), name="pair")
+                group.create_task(repeat("fence devices", self._query_devices), name="fences")
+                group.create_task(repeat("reporting the pair", publish), name="pair's report")
+                if self.active is not None:
+                    group.create_task(self._discard_copy(), name="former copy")
+        finally:
+            if self._replication is not None:
+                self._replication.stop()
+
+    async def _discard_copy(self) -> None:
+        try:
+            await self._ports.files.discard_copy()
+        except VastskyError as error:  # harmless: it belongs to an earlier history
+            log.warning("cannot delete the copy from before the takeover: %s", error.message)
+
+    def _report(self) -> PairReport:
+        report = PairReport(fence_faults=self._faults)
+        if (replication := self._replication) is None:
+            return report
+        return replace(report, copy=replication.condition(), cause=replication.cause)
+
+    def _records(self) -> ClusterState | None:
+        if self.standby is not None:
+            return self.standby.copy.outline
+        return None if self.active is None else self.active.records()
+
+    async def _query_devices(self) -> None:
+        records, now_s = self._records(), self._clock.monotonic_s()
+        fences = records.the_pair().fences_of(self.other) if records else []
+        devices, (before, due_s) = [each.device for each in fences], self._queried
+        if devices != before:
+            self._faults = ()
+        if devices and (devices != before or now_s >= due_s):
+            self._queried = devices, now_s + QUERY_INTERVAL_S
+            self._faults = await self._fencer.faults(devices, self._is_other_connected)
+        await self._clock.sleep(POLL_S)
+
+    def _is_other_connected(self) -> bool:
+        return self.other in self._peers.connected()
+
+    def problems(self) -> tuple[str, ...]:
+        """Returns what only this host knows while the manager is unreachable or waits."""
+        if self.standby is not None and (problem := self.standby.copy.problem):
+            return (f"this standby manager has an outdated copy of the records: {problem}",)
+        if self.active is not None and self._replication and self._replication.is_waiting:
+            try:
+                self.active.check_leading()
+            except UnreachableError as error:
+                return (f"{error.message}; {error.hint}",)
+        return ()
+
+    # --- requests ---------------------------------------------------------------------------
+
+    async def route(self, peer: NodeId, request: Record) -> Record:
+        if peer == self.other:
+            match request:
+                case pair_requests.FollowRecords() if self.active is not None:
+                    return await self.active.answer(request)
+                case pair_requests.Withdraw() if self._replication is not None:
+                    self._replication.withdraw(request)
+                    return requests.Done()
+                case pair_requests.CheckFenceDevices():
+                    await self._fencer.check(request.devices)
+                    return requests.Done()
+        raise DeniedError(f"{self._identity.node} does not accept this request from {peer}")
+
+    async def check_devices(self, peer: NodeId, request: requests.SetFenceDevices) -> None:
+        """Has the host that would use the devices try them."""
+        node, other = self._identity.node, self.other
+        if peer not in (node, other):
+            raise DeniedError(
+                f"{peer} may not set fence devices", hint=f"run the command on {node} or {other}"
+            )
+        if not request.devices:
+            return
+        if not self._is_other_connected():
+            raise InvalidError(
+                f"the fence devices cannot be checked while {other} is not connected",
+                hint=f"start {other} first",
+            )
+        if request.node == other:
+            await self._fencer.check(request.devices)
+        else:
+            check = pair_requests.CheckFenceDevices(devices=request.devices)
+            await self._peers.call(other, check, _CHECK_S)
+
+    async def take_over(self, request: requests.TakeOver) -> views.Takeover:
+        return await self._side.take_over(request)
+
+    async def test_fence(self, request: requests.FenceNode) -> views.FenceTest:
+        if request.node == self._identity.node:
+            raise InvalidError(
+                "a host does not fence itself", hint=f"run the command on {self.other}"
+            )
+        if request.node != self.other:
+            raise InvalidError(
+                f"{request.node!r:.80} is not the other host of the pair",
+                hint=f"this host fences only {self.other}",
+            )
+        return await self._side.test_fence(request)
+
+    async def leave(self) -> None:
+        """Lets the other host continue, at the end of this one's shutdown."""
+        await self._side.leave()
+
+    def with_last_commits(self, disk: DiskDescription) -> DiskDescription:
+        """Completes a disk's metadata from the database with which this standby has last led."""
+        if self.standby is None:
+            return disk
+        former = old_records.salvaged(self._ports.database, self._identity.cluster)
+        return disk if former is None or not former.cluster else with_last_commits(former, disk)

@@ -1,0 +1,166 @@
+"""Simulates the files of a pair, and fence devices that switch the simulated hosts."""
+
+import asyncio
+from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Protocol
+
+from vastskyd.model.cluster.pairs import FenceDevice
+from vastskyd.model.errors import DeviceError, InvalidError, NoSpaceError
+from vastskyd.model.protocol.pair_requests import Change
+from vastskyd.ports.pair import CopyNote, CopyState, Lead
+from vastskyd.simulator.faults import Door
+from vastskyd.simulator.kernel.host import FakeHost
+from vastskyd.simulator.store import MemoryStore
+
+# The option of a simulated fence device that names the host which it switches.
+PLUG = "plug"
+_OPTIONS = frozenset({PLUG, "ip", "username", "password"})
+_DEAD_DEVICE_S = 20.0
+
+
+@dataclass
+class PairDisk:
+    """What a host's daemons have stored. `store_s` returns the duration of a change of the copy,
+    and `notes` has the note of each boot."""
+
+    lead: Lead | None = None
+    state: CopyState | None = None
+    copy: MemoryStore = field(default_factory=MemoryStore)
+    notes: dict[str, CopyNote] = field(default_factory=dict)
+    store_s: Callable[[], float] = lambda: 0.005
+
+
+@dataclass(eq=False)
+class FakePairFiles:
+    """Implements ports.pair.PairFiles for one daemon."""
+
+    disk: PairDisk
+    door: Door
+    boot_id: str
+    is_full: Callable[[], bool]
+    write_ca: Callable[[Mapping[str, str]], None] = lambda _: None
+
+    def lead(self) -> Lead | None:
+        return self.disk.lead
+
+    def save_lead(self, lead: Lead) -> None:
+        self.door.point_now("pair.lead")
+        self._check_space()
+        self.disk.lead = lead
+        self.door.point_now("pair.lead.done")
+
+    def copy_state(self) -> CopyState | None:
+        return self.disk.state
+
+    def copy_rows(self, kind: str = "") -> Iterator[tuple[str, str, bytes]]:
+        return self.disk.copy.rows(kind)
+
+    async def save_copy(
+        self, state: CopyState, changes: Sequence[Change] = (), *, replace: bool = False
+    ) -> None:
+        await asyncio.sleep(self.disk.store_s())
+        async with self.door.step("pair.copy"):
+            self._check_space()
+            if replace:
+                self.disk.copy = MemoryStore()
+            self.disk.copy.commit(
+                tuple((kind, key, each) for kind, key, each in changes if each is not None),
+                tuple((kind, key) for kind, key, each in changes if each is None),
+            )
+            self.disk.state = state
+
+    async def discard_copy(self) -> None:
+        async with self.door.step("pair.discard"):
+            self.disk.state, self.disk.copy = None, MemoryStore()
+
+    def note(self) -> CopyNote:
+        return self.disk.notes.get(self.boot_id, CopyNote())
+
+    def save_note(self, note: CopyNote) -> None:
+        self.door.check()
+        self.disk.notes = {self.boot_id: note}
+
+    def install_ca(self, texts: Mapping[str, str]) -> None:
+        self.door.point_now("pair.ca")
+        self._check_space()
+        self.write_ca(texts)
+
+    def discard(self) -> None:
+        self.disk.lead = self.disk.state = None
+        self.disk.copy, self.disk.notes = MemoryStore(), {}
+
+    def _check_space(self) -> None:
+        if self.is_full():
+            raise NoSpaceError("copy.db: database or disk is full", hint="free some space")
+
+
+class Switched(Protocol):
+    """The world, as far as a fence device acts on it."""
+
+    hosts: dict[str, FakeHost]
+
+    def power_cut(self, host: str) -> None: ...
+
+    def spawn(self, coro: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]: ...
+
+
+@dataclass
+class FenceDevices:
+    """All fence devices. Those of the hosts in `dead` do not answer, and `dead_agents` never do.
+    `take_s` draws the times until a power-off and then until its confirmation. `switch_on` boots a
+    host, and `fences` lists those that were switched off."""
+
+    dead: set[str] = field(default_factory=set)
+    dead_agents: set[str] = field(default_factory=set)
+    take_s: Callable[[], tuple[float, float]] = lambda: (1.0, 1.0)
+    switch_on: Callable[[str], None] = lambda _: None
+    fences: list[str] = field(default_factory=list)
+
+
+@dataclass(eq=False)
+class FakeFenceAgents:
+    """Implements ports.pair.FenceAgents. An order that was sent outlives its sender."""
+
+    devices: FenceDevices
+    world: Switched
+    door: Door
+
+    async def check(self, device: FenceDevice) -> None:
+        await self.door.point("fence.check")
+        if unknown := sorted(device.options.keys() - _OPTIONS):
+            raise InvalidError(f"{device.agent} has no option {unknown[0]}")
+        if PLUG not in device.options:
+            raise InvalidError(
+                f"{device.agent} needs the option {PLUG}",
+                hint=f"a simulated device names its host, as in `{PLUG}=host2`",
+            )
+
+    async def is_on(self, device: FenceDevice, timeout_s: float) -> bool:
+        async with self.door.step("fence.status"):
+            return self.world.hosts[await self._reach(device, timeout_s)].powered
+
+    async def power_off(self, device: FenceDevice, timeout_s: float) -> None:
+        async with self.door.step("fence.off"):
+            order = self.world.spawn(self._obey(await self._reach(device, timeout_s)))
+            if not (await asyncio.wait((order,), timeout=timeout_s))[0]:
+                raise DeviceError(f"{device.agent} did not finish within {timeout_s:.0f} s")
+
+    async def _obey(self, host: str) -> None:
+        before_s, after_s = self.devices.take_s()
+        await asyncio.sleep(before_s)
+        self.devices.fences.append(host)
+        self.world.power_cut(host)
+        await asyncio.sleep(after_s)
+
+    async def begin_power_on(self, device: FenceDevice) -> None:
+        async with self.door.step("fence.on"):
+            self.devices.switch_on(device.options[PLUG])
+
+    async def _reach(self, device: FenceDevice, timeout_s: float) -> str:
+        host, devices = device.options.get(PLUG, ""), self.devices
+        is_dead = host in devices.dead or device.agent in devices.dead_agents
+        if is_dead or host not in self.world.hosts:
+            await asyncio.sleep(min(timeout_s, _DEAD_DEVICE_S))
+            raise DeviceError(f"{device.agent} cannot connect to its device")
+        return host
