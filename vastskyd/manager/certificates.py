@@ -11,6 +11,7 @@ from typing import Protocol
 
 import msgspec
 
+from vastskyd.manager.change_queue import EndedError
 from vastskyd.manager.commands.join import Issuer
 from vastskyd.manager.commands.managers import shares_ca
 from vastskyd.manager.rules.hosts.revocation import membership
@@ -213,7 +214,7 @@ class Certifier:
         while True:
             try:
                 await self._update(apply)
-            except ConflictError as error:  # the manager has no records, or a new term
+            except (ConflictError, EndedError) as error:  # no records, a new term, or no lead
                 log.debug("certificates: %s", error.message)
             except Exception as raised:  # noqa: BLE001 - as_vastsky_error logs it
                 log.warning("certificates: %s", as_vastsky_error("certificates", raised))

@@ -14,7 +14,7 @@ T = TypeVar("T")
 
 
 class EndedError(UnreachableError):
-    """The change was not started, because the manager is being replaced."""
+    """The change was not started, because the manager is being replaced or may not lead yet."""
 
 
 class ChangeQueue:

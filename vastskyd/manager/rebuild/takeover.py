@@ -124,6 +124,8 @@ def take_over(
     )
     for node in (former.id, *testimony.absent):
         _mark_unseen(records, node)
+    for disk in [each for each in records.disks.values() if each.state is not DiskState.UNSEEN]:
+        records.update(disk, history=cluster.history.number)  # its metadata names that one
     history = next_history(latest(cluster.history, history), new.id, now_s, cluster.sealing_key)
     records.update(cluster, manager=new.id, standby_manager=former.id, history=history)
     if tested is not None:

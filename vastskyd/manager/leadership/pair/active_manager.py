@@ -5,6 +5,7 @@ import logging
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
+from vastskyd.manager.change_queue import EndedError
 from vastskyd.manager.leadership.pair.fencer import Fencer
 from vastskyd.manager.leadership.pair.replication import Replication
 from vastskyd.manager.rebuild.takeover import risks_of_start
@@ -13,7 +14,7 @@ from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.cluster.pairs import FenceDevice
 from vastskyd.model.cluster.records import Node
-from vastskyd.model.errors import ConflictError, DeniedError, UnreachableError, VastskyError
+from vastskyd.model.errors import ConflictError, DeniedError, VastskyError
 from vastskyd.model.protocol.manager_requests import NoteFenced
 from vastskyd.model.protocol.pair_requests import (
     HOLD_S,
@@ -72,7 +73,7 @@ class ActiveManager:
         if self._replication.may_lead:
             return
         if not self._replication.is_waiting:
-            raise UnreachableError(
+            raise EndedError(
                 f"the manager {self._node} is stopping", hint="try again in a moment"
             )
         hint = (
@@ -82,7 +83,7 @@ class ActiveManager:
         if self._name in self._peers.connected():
             cause = self._replication.cause
             hint = f"{self._name} reports that {cause}" if cause else "try again in a moment"
-        raise UnreachableError(
+        raise EndedError(
             f"the manager {self._node} waits for its standby manager {self._name}, which may have"
             " taken over",
             hint=hint,
