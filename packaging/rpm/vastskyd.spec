@@ -55,6 +55,7 @@ Recommends:     cryptsetup >= 2.4
 Recommends:     restic >= 0.18
 Recommends:     smartmontools
 Suggests:       btrfs-progs
+Suggests:       fence-agents-all
 Suggests:       iscsi-initiator-utils
 Suggests:       nfs-utils
 Suggests:       openssh-clients
