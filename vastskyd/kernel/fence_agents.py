@@ -1,6 +1,6 @@
 """Runs fence agents as transient units, outside vastskyd's sandbox. Implements ports.FenceAgents.
 
-The options reach an agent through a pipe, so a run writes no file.
+The options reach an agent through a pipe, so no file or unit property contains them.
 """
 
 import asyncio
@@ -16,6 +16,7 @@ from typing import Final
 import msgspec
 
 from vastskyd.kernel import fence_options, subprocesses
+from vastskyd.kernel.fence_secrets import separate_secrets
 from vastskyd.kernel.subprocesses import Outcome
 from vastskyd.model.cluster.pairs import FenceDevice
 from vastskyd.model.errors import DeviceError, InvalidError
@@ -38,18 +39,12 @@ _PROPERTIES: Final = (
     "UMask=0077",
 )
 # systemd-run also exits with 0 if SIGTERM has ended the unit, so the unit reports the status.
-_WAIT: Final = '"$@"; printf "\\nexit status %s" $?'
-_EXIT: Final = re.compile(r"(.*)\nexit status (\d+)", re.DOTALL)
+_WAIT: Final = '"$@"; s=$?; echo; echo "exit status $s"'
+_EXIT: Final = re.compile(r"(.*)\nexit status (\d+)\n", re.DOTALL)
 _DETACH: Final = 'exec 4<&0; "$@" <&4 >/dev/null 2>&1 &'
 # With this type, systemd-run returns once the shell has handed the pipe to the agent.
 _FORKING: Final = "--service-type=forking"
-# fence_ipmilan would pass the password to `ipmitool -P`, where every user can read it in /proc.
-# It gets none, but a prefix for that command, which makes ipmitool read the agent's descriptor 3.
-_OPEN_PASSWORD: Final = "exec 3</proc/$CALLER/fd/{}; "  # noqa: S105
-_IPMITOOL_PREFIX: Final = {
-    "use_sudo": "1",
-    "sudo_path": """sh -c 'exec "$@" -f /proc/$PPID/fd/3' sh""",
-}
+_OPEN_SECRETS: Final = "exec 3</proc/$CALLER/fd/{}; "  # see fence_secrets.py
 _LOG_PREFIX: Final = re.compile(r"^([\d:, -]+ [A-Z]+: |[A-Z]+:root:)")
 _PACKAGES: Final = {
     "|".join(fence_options.IPMI_AGENTS): "fence-agents-ipmilan",
@@ -72,7 +67,7 @@ class FenceAgentUnits:
     def __init__(
         self, runtime_path: Path, node: NodeId, directory: Path = Path("/usr/sbin")
     ) -> None:
-        del runtime_path
+        self._runtime_path = runtime_path
         self._node = node
         self._directory = directory
         self._stopping: set[asyncio.Task[None]] = set()
@@ -161,19 +156,19 @@ class FenceAgentUnits:
             self._check_runnable(device)
         except InvalidError as error:
             raise DeviceError(error.message, hint=error.hint) from None
-        options, password = _without_ipmi_password(device)
+        given = separate_secrets(device, self._runtime_path)
         script, keep = _DETACH if detach else _WAIT, []
         with contextlib.ExitStack() as stack:
-            if password:
-                keep.append(stack.enter_context(subprocesses.memory_file(password.encode())))
-                script = _OPEN_PASSWORD.format(*keep) + script
+            if text := given.descriptor_text:
+                keep.append(stack.enter_context(subprocesses.memory_file(text.encode())))
+                script = _OPEN_SECRETS.format(*keep) + script
             agent = str(self._directory / device.agent)
             argv = subprocesses.piped("sh", "-c", script, "sh", agent, options=unit_options)
             return await subprocesses.run(
                 [word for word in argv if not (detach and word == "--wait")],
                 timeout_s,
                 ok=range(-64, 256),
-                text=fence_options.agent_input(options, action),
+                text=fence_options.agent_input(given.options, action),
                 keep=keep,
                 output_max_bytes=_OUTPUT_MAX_BYTES,
             )
@@ -202,15 +197,6 @@ async def _stop(unit: str, run: asyncio.Task[Outcome]) -> None:
     with contextlib.suppress(DeviceError):
         await subprocesses.run(("systemctl", "stop", unit), _STOP_TIMEOUT_S)
     await asyncio.gather(run, return_exceptions=True)
-
-
-def _without_ipmi_password(device: FenceDevice) -> tuple[Mapping[str, str], str]:
-    """Returns the options for the agent, and the password that ipmitool must read instead."""
-    options = dict(device.options)
-    if device.agent not in fence_options.IPMI_AGENTS:
-        return options, ""
-    password = max(options.pop(name, "") for name in fence_options.PASSWORDS)
-    return (options | _IPMITOOL_PREFIX if password else options), password
 
 
 def _message(answer: _Answer, options: Mapping[str, str]) -> str:
