@@ -13,13 +13,15 @@ import ssl
 import tempfile
 import threading
 from collections.abc import Iterator, Mapping
+from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import contextmanager
+from enum import Enum, auto
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 
 from .guest import Guest
-from .host import run_host
+from .host import LabError, run_host
 from .lab import Lab
 from .network import OWN, SUBNETS
 
@@ -31,8 +33,25 @@ _PORT = 443
 Answer = tuple[HTTPStatus, dict[str, Any]]
 
 
+class PowerOn(Enum):
+    """What a request to switch a guest on does."""
+
+    REFUSE = auto()
+    RECORD = auto()
+    """The guest is reported as on, but stays off until `PowerSwitch.boot`."""
+    BOOT = auto()
+
+
 class PowerSwitch:
-    def __init__(self, guests: Mapping[str, Guest], address: str) -> None:
+    def __init__(
+        self, guests: Mapping[str, Guest], address: str, power_on: PowerOn = PowerOn.REFUSE
+    ) -> None:
+        self.power_on = power_on
+        self.requests: list[tuple[str, str]] = []
+        """The host and the ResetType of each accepted request."""
+        self._switched_on: set[str] = set()
+        self._boots: dict[str, Future[None]] = {}
+        self._booter = ThreadPoolExecutor()
         self._guests = guests
         self._address = address
         self._password = secrets.token_hex(12)
@@ -48,6 +67,26 @@ class PowerSwitch:
             "systems_uri": _SYSTEMS + host,
         }
 
+    def is_switched_on(self, host: str) -> bool:
+        """Returns whether an agent has switched this host on, and `boot` has not yet returned."""
+        return host in self._switched_on
+
+    def boot(self, host: str) -> None:
+        """Boots a host that an agent has switched on, or waits for the boot that it has started."""
+        with self._lock:
+            if host not in self._switched_on:
+                raise LabError(f"no agent has switched {host} on")
+            booting = self._start_boot(host)
+        try:
+            booting.result()
+        finally:
+            with self._lock:
+                if self._boots.get(host) is booting:
+                    self._forget(host)
+
+    def close(self) -> None:
+        self._booter.shutdown()
+
     def answer(self, method: str, path: str, authorization: str, body: bytes) -> Answer:
         login = base64.b64encode(f"{USER}:{self._password}".encode()).decode()
         if authorization != f"Basic {login}":
@@ -59,21 +98,50 @@ class PowerSwitch:
 
     def _read(self, host: str) -> Answer:
         with self._lock:  # a guest that is being killed is not off yet
-            is_on = self._guests[host].is_running
+            has_booted = host in self._boots and self._boots[host].done()
+            is_starting = host in self._switched_on and not has_booted
+            is_on = is_starting or self._guests[host].is_running
         actions = {"#ComputerSystem.Reset": {"target": _SYSTEMS + host + _RESET}}
         return HTTPStatus.OK, {"PowerState": "On" if is_on else "Off", "Actions": actions}
 
     def _reset(self, host: str, body: bytes) -> Answer:
-        """Only switches off. The lab's user decides when a host returns."""
         try:
-            is_off = json.loads(body) == {"ResetType": "ForceOff"}
+            request = json.loads(body)
         except ValueError:
-            is_off = False
-        if not is_off:
+            request = None
+        if request == {"ResetType": "ForceOff"}:
+            self._switch_off(host)
+        elif request == {"ResetType": "On"} and self.power_on is not PowerOn.REFUSE:
+            self._switch_on(host)
+        else:
             return HTTPStatus.BAD_REQUEST, {}
+        self.requests.append((host, request["ResetType"]))
+        return HTTPStatus.OK, {}
+
+    def _switch_off(self, host: str) -> None:
+        if booting := self._boots.get(host):
+            wait([booting])  # a guest cannot be killed while another thread starts it
         with self._lock:
             self._guests[host].kill()
-        return HTTPStatus.OK, {}
+            self._forget(host)
+
+    def _switch_on(self, host: str) -> None:
+        with self._lock:
+            if not self._guests[host].is_running:
+                if (earlier := self._boots.get(host)) and earlier.done():
+                    self._forget(host)
+                self._switched_on.add(host)
+                if self.power_on is PowerOn.BOOT:
+                    self._start_boot(host)
+
+    def _start_boot(self, host: str) -> Future[None]:
+        if host not in self._boots:
+            self._boots[host] = self._booter.submit(self._guests[host].power_on)
+        return self._boots[host]
+
+    def _forget(self, host: str) -> None:
+        self._switched_on.discard(host)
+        self._boots.pop(host, None)
 
 
 class _Server(ThreadingHTTPServer):
@@ -117,7 +185,9 @@ def _self_signed() -> ssl.SSLContext:
 
 
 @contextmanager
-def power_switch(lab: Lab, network: str = "A") -> Iterator[PowerSwitch]:
+def power_switch(
+    lab: Lab, network: str = "A", power_on: PowerOn = PowerOn.REFUSE
+) -> Iterator[PowerSwitch]:
     """Serves the power of a running lab's guests on this network, during the context."""
     address = f"{SUBNETS[network]}.{OWN}"
     lab.segments.reach(network)
@@ -127,9 +197,10 @@ def power_switch(lab: Lab, network: str = "A") -> Iterator[PowerSwitch]:
     )
     listener.bind((address, _PORT))
     listener.listen()
-    with _Server(listener, PowerSwitch(lab.guests, address)) as server:
+    with _Server(listener, PowerSwitch(lab.guests, address, power_on)) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
         try:
             yield server.switch
         finally:
             server.shutdown()
+            server.switch.close()
