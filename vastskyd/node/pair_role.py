@@ -122,13 +122,11 @@ class PairRole:
         devices, (before, due_s) = [each.device for each in fences], self._queried
         if devices != before:
             self._faults = ()
-        if devices and (devices != before or now_s >= due_s):
+        node = records.nodes.get(self.other) if records else None
+        if node and devices and (devices != before or now_s >= due_s):
             self._queried = devices, now_s + QUERY_INTERVAL_S
-            self._faults = await self._fencer.faults(devices, self._is_other_connected)
+            self._faults = await self._fencer.faults(node, devices)
         await self._clock.sleep(POLL_S)
-
-    def _is_other_connected(self) -> bool:
-        return self.other in self._peers.connected()
 
     def problems(self) -> tuple[str, ...]:
         """Returns what only this host knows while the manager is unreachable or waits."""
@@ -165,7 +163,7 @@ class PairRole:
             )
         if not request.devices:
             return
-        if not self._is_other_connected():
+        if other not in self._peers.connected():
             raise InvalidError(
                 f"the fence devices cannot be checked while {other} is not connected",
                 hint=f"start {other} first",

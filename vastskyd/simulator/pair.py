@@ -113,6 +113,8 @@ class FenceDevices:
 
     dead: set[str] = field(default_factory=set)
     dead_agents: set[str] = field(default_factory=set)
+    confused: set[str] = field(default_factory=set)
+    """The hosts whose agents take every answer for "off", and therefore never switch."""
     take_s: Callable[[], tuple[float, float]] = lambda: (1.0, 1.0)
     switch_on: Callable[[str], None] = lambda _: None
     fences: list[str] = field(default_factory=list)
@@ -138,7 +140,8 @@ class FakeFenceAgents:
 
     async def is_on(self, device: FenceDevice, timeout_s: float) -> bool:
         async with self.door.step("fence.status"):
-            return self.world.hosts[await self._reach(device, timeout_s)].powered
+            host = await self._reach(device, timeout_s)
+            return self.world.hosts[host].powered and host not in self.devices.confused
 
     async def power_off(self, device: FenceDevice, timeout_s: float) -> None:
         async with self.door.step("fence.off"):
@@ -147,6 +150,8 @@ class FakeFenceAgents:
                 raise DeviceError(f"{device.agent} did not finish within {timeout_s:.0f} s")
 
     async def _obey(self, host: str) -> None:
+        if host in self.devices.confused:
+            return
         before_s, after_s = self.devices.take_s()
         await asyncio.sleep(before_s)
         self.devices.fences.append(host)

@@ -15,7 +15,7 @@ OPTION_LENGTH_MAX: Final = 1024
 TAKE_OVER: Final = "`vastskyctl cluster take-over`"
 
 _AGENT = re.compile(r"fence_[a-z0-9_]{1,40}")
-_OPTION = re.compile(r"[a-z][a-z0-9_-]{0,63}")
+_OPTION = re.compile(r"[A-Za-z][A-Za-z0-9_.-]{0,63}")
 _PASSWORDS: Final = ("password", "passwd")
 
 

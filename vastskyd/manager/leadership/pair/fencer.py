@@ -38,6 +38,9 @@ class Fencer:
         self._peers = peers
         self._clock = clock
         self._linked_networks = linked_networks
+        # Some agents take an answer that they do not understand for "off", and then confirm a
+        # power-off without switching. These devices have last reported a running host as off.
+        self._untruthful: list[FenceDevice] = []
 
     async def is_silent(self, node: Node) -> bool:
         return await self._peers.is_silent(node.addresses, node.port, SILENT_S)
@@ -55,6 +58,7 @@ class Fencer:
         """Returns the first device that confirms a power-off in time. A device that hangs leaves
         the later ones their share of the time."""
         end_s = self._clock.monotonic_s() + within_s
+        devices = [each for each in devices if each not in self._untruthful]
         for index, device in enumerate(devices):
             share_s = (end_s - self._clock.monotonic_s()) / (len(devices) - index)
             if share_s < _ATTEMPT_MIN_S:
@@ -81,32 +85,38 @@ class Fencer:
         """Raises an error unless this host can query each device, and it shows a running host."""
         for device in devices:
             await self._agents.check(device)
-        for fault in filter(None, await asyncio.gather(*map(self._fault_of, devices))):
-            raise ConflictError(fault, hint="check its options, and the network to the device")
+        for device, answer in zip(devices, await self._query_all(devices), strict=True):
+            if answer is not True:
+                hint = "check its options, and the network to the device"
+                raise ConflictError(answer or _shows_off(device), hint=hint)
 
-    async def faults(
-        self, devices: Sequence[FenceDevice], is_running: Callable[[], bool]
-    ) -> tuple[str, ...]:
-        """Queries the devices. `is_running` says whether their host is known to be on."""
-
-        async def query(device: FenceDevice) -> str:
-            if not await self._fault_of(device, is_running):
-                return ""
+    async def faults(self, node: Node, devices: Sequence[FenceDevice]) -> tuple[str, ...]:
+        """Queries the host's devices, and returns what is wrong with them."""
+        answers, is_running = await self._query_all(devices), False
+        if not all(each is True for each in answers):
             await self._clock.sleep(_QUERY_AGAIN_S)
-            return await self._fault_of(device, is_running)
+            was_running = node.id in self._peers.connected()
+            answers = await self._query_all(devices)
+            is_running = was_running and False in answers and not await self.is_silent(node)
+        self._untruthful = [
+            device
+            for device, answer in zip(devices, answers, strict=True)
+            if (answer is False and is_running)
+            or (answer is not True and device in self._untruthful)
+        ]
+        errors = (each for each in answers if isinstance(each, str))
+        return (*errors, *map(_shows_off, self._untruthful))
 
-        return tuple(filter(None, await asyncio.gather(*map(query, devices))))
+    async def _query_all(self, devices: Sequence[FenceDevice]) -> list[bool | str]:
+        """Returns for each device whether its host is on, or the error."""
 
-    async def _fault_of(
-        self, device: FenceDevice, is_running: Callable[[], bool] = lambda: True
-    ) -> str:
-        was_running = is_running()
-        try:
-            is_on = await self._agents.is_on(device, QUERY_S)
-        except VastskyError as error:
-            return error.message
-        is_wrong = not is_on and was_running and is_running()
-        return f"{device.agent} reports the running host as off" if is_wrong else ""
+        async def query(device: FenceDevice) -> bool | str:
+            try:
+                return await self._agents.is_on(device, QUERY_S)
+            except VastskyError as error:
+                return error.message
+
+        return await asyncio.gather(*map(query, devices))
 
     async def prepare_test(
         self, pair: Pair, node: Node, request: requests.FenceNode
@@ -147,3 +157,7 @@ class Fencer:
                 hint="the device may switch another machine, which was switched on again, or only"
                 " one of two power supplies; correct its options",
             )
+
+
+def _shows_off(device: FenceDevice) -> str:
+    return f"{device.agent} reports the running host as off"
