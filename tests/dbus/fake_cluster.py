@@ -311,6 +311,12 @@ def names_in(
     return views.VolumeNames(volumes=tuple(names))
 
 
+TAKEOVER = views.Takeover(
+    node=NodeId("store2"), other=NodeId("m1"), last_answer_s=11527.0, complete_until_s=11530.0,
+    volumes=("data", "docs"), volume_count=2,
+)  # fmt: skip
+
+
 class FakeCluster:
     """Records all requests in `asked`.
 
@@ -336,6 +342,7 @@ class FakeCluster:
         self.backups: tuple[views.VolumeBackup, ...] = (FIRST, SECOND)
         self.ranges = CHANGES
         self.recovery = RECOVERY
+        self.takeover = TAKEOVER
         self.gate: asyncio.Event | None = None
         self.revision = 1
         self.view = msgspec.structs.replace(VIEW, volumes=(), disks=())
@@ -474,6 +481,8 @@ class FakeCluster:
             requests.SetSnapshotSchedule: requests.Done,
             requests.RevokeTokens: requests.Done,
             requests.RenewCa: requests.Done,
+            requests.SetStandbyManager: requests.Done,
+            requests.SetFenceDevices: requests.Done,
             requests.SetManagers: lambda: requests.JobStarted(job=self.steps[0]),
             requests.CancelJob: requests.Done,
             requests.CreateToken: lambda: requests.Token(token="vsky1-secret"),
@@ -507,6 +516,19 @@ class FakeCluster:
     async def load_key(self, request: requests.LoadKey) -> views.LoadedKey:
         self.asked.append(request)
         return views.LoadedKey(key_id=id_of_key(KEY), node=NodeId("m1"))
+
+    async def take_over(self, request: requests.TakeOver) -> views.Takeover:
+        self.asked.append(request)
+        if self.fault is not None:
+            raise self.fault
+        return self.takeover
+
+    async def fence_node(self, request: requests.FenceNode) -> views.FenceTest:
+        self.asked.append(request)
+        if self.fault is not None:
+            raise self.fault
+        node, device = NodeId(request.node), request.device or 1
+        return views.FenceTest(node=node, agent="fence_ipmilan", device=device, took_over=False)
 
     async def list_changes(self, request: requests.ListChanges) -> views.ChangeList:
         self.asked.append(request)

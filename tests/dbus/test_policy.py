@@ -45,7 +45,7 @@ async def test_users_may_only_read_without_polkit(strict_bus: str, cluster: Fake
         path = ObjectRef(kinds[0], NAMES[kinds[0]]).path if kinds else ROOT
         for method in interface.methods:
             calls.append((path, interface.name, method.name, [kind for _, kind in method.inputs]))
-            if method.action is not None:
+            if method.is_restricted:
                 changing.add(f"{interface.name}.{method.name}")
     try:
         answers = await call_as_nobody(strict_bus, calls)

@@ -13,7 +13,7 @@ METHODS_BY_ANSWER = {
         resume_node roll_back_volume serve_mount set_backup_schedule
         set_cluster set_cluster_copies set_unencrypted_transports
         set_cluster_cache set_cluster_transport set_copies_apart set_disk_class set_for_guest
-        set_key set_labels
+        set_fence_devices set_key set_labels set_standby_manager
         create_policy delete_policy set_local_copy set_protected set_shared
         set_follow set_snapshot_schedule set_standby
         set_storage_trust set_volume_cache set_volume_transport stop_serving unshare_volume

@@ -37,6 +37,8 @@ def method_rules(method: Method) -> Iterator[str]:
     """Yields sentences about the method's specific errors and its polkit action."""
     if method.raises:
         yield f"Errors: {', '.join(error.code for error in method.raises)}."
+    if method.needs_root:
+        yield "Only root may call it."
     if method.action is not None:
         options = " or ".join(method.destroys)
         actions = " and ".join(each.id for each in method.destroying_actions)

@@ -23,7 +23,7 @@ _BY_GROUP = {
     "disk": {"enroll": "enrol", "add": "enrol", "rm": "retire", "remove": "retire"},
     "node": {"rm": "remove", "delete": "remove"},
     "job": {"stop": "cancel", "abort": "cancel"},
-    "cluster": {"create": "init", "new": "init"},
+    "cluster": {"create": "init", "new": "init", "takeover": "take-over"},
 }
 # Top-level aliases of groups. Without a subcommand they mean `list`.
 _PLURALS = {

@@ -98,6 +98,7 @@ class Client:
 
     def _ask(self, request: Record, interactive: bool) -> Record:
         timeout_s = self._timeout_s + getattr(request, "wait_s", 0.0)
+        timeout_s += method_for(type(request))[1].extra_s
         deadline_s = time.monotonic() + timeout_s
         try:
             bus = self._connected(deadline_s)

@@ -4,6 +4,7 @@ It never starts vastskyd, and offers nothing if there is no answer within LIMIT_
 """
 
 from collections.abc import Callable, Iterable
+from pathlib import Path
 from typing import Any, TypeVar
 
 import click
@@ -15,6 +16,7 @@ from vastskyd.model.mount_points import MOUNT_OPTIONS
 from vastskyd.model.record import Record
 
 LIMIT_S = 1.0
+FENCE_AGENTS = Path("/usr/sbin")
 
 A = TypeVar("A", bound=Record)
 Completer = Callable[[click.Context, click.Parameter, str], list[str]]
@@ -120,6 +122,12 @@ def _heads(answer: views.NodeList) -> list[str]:
 
 def unit_names(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
     return _matching(_allowed(ctx, lambda node: node.allowed_units), ctx, param, incomplete)
+
+
+def fence_agents(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
+    """Offers the agents that are installed on this host. Two devices may use the same one."""
+    names = sorted(each.name for each in FENCE_AGENTS.glob("fence_*"))
+    return [name for name in names if name.startswith(incomplete)]
 
 
 def mount_points(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:

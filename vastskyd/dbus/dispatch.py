@@ -27,7 +27,7 @@ from vastskyd.dbus.replies import encode_reply
 from vastskyd.dbus.subjects import describe, resolve_arguments
 from vastskyd.dbus.variants import members
 from vastskyd.model.api import requests, views
-from vastskyd.model.errors import FailedError, UnreachableError, VastskyError
+from vastskyd.model.errors import DeniedError, FailedError, UnreachableError, VastskyError
 from vastskyd.model.record import Record
 
 log = logging.getLogger(__name__)
@@ -124,7 +124,7 @@ class Service:
         if ref is not None and ref.kind is Kind.ATTACHMENT and self.exported.get(ref) is None:
             raise _no_object(ref.path)
         request = method.parse(call.body, name).request
-        if method.action is not None:
+        if method.is_restricted:
             request = await self._authorize(method, ref, call)
         attachment = self.exported.get(ref) if ref and ref.kind is Kind.ATTACHMENT else None
         if isinstance(attachment, views.LocalVolume) and attachment.shared:
@@ -152,6 +152,9 @@ class Service:
         """
         parsed = method.parse(call.body, "" if ref is None else ref.name)
         request, uid = parsed.request, await self.authorizer.uid(caller := call.sender or "")
+        if method.needs_root and not self.authorizer.trusts(uid):
+            log.warning("%s by uid %d refused", method.name, uid)
+            raise DeniedError(f"only root may call {method.name}", hint="run it with sudo")
         if not self.authorizer.trusts(uid):
             own = []
             if ref is not None:

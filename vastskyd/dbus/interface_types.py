@@ -60,6 +60,12 @@ class Method:
     returns_one: bool = False  # returns the only record of the answer's list
     returns_path: bool = False  # returns the path of the only record of the answer's list
     raises: tuple[type[VastskyError], ...] = ()  # besides the errors that all methods may raise
+    needs_root: bool = False  # polkit cannot grant it, because the caller would gain root's rights
+    extra_s: float = 0.0  # how much longer than other methods it may take
+
+    @property
+    def is_restricted(self) -> bool:
+        return self.needs_root or self.action is not None
 
     @cached_property
     def argument_names(self) -> tuple[str, ...]:

@@ -3,7 +3,7 @@
 The service, introspection, signals, vastskyctl and the manual page all use these definitions.
 """
 
-from vastskyd.dbus import backup_methods, share_methods, store_methods
+from vastskyd.dbus import backup_methods, pair_methods, share_methods, store_methods
 from vastskyd.dbus.interface_types import Interface, Method, Property, Signal, on_object
 from vastskyd.dbus.object_paths import ROOT, Kind, ObjectRef
 from vastskyd.dbus.polkit_actions import Action
@@ -192,6 +192,7 @@ MANAGER = Interface(
             Action.MANAGE_CLUSTER,
             raises=(ConflictError, NotFoundError),
         ),
+        *pair_methods.MANAGER_METHODS,
         Method(
             "StopCluster", requests.StopCluster, "Takes all volumes offline for a shutdown.",
             Action.MANAGE_NODES, raises=(ConflictError,),
@@ -239,6 +240,7 @@ MANAGER = Interface(
         Property("ClusterName", "cluster_name"),
         Property("Roles", "roles"),
         Property("Connected", "connected"),
+        Property("StandbyManager", "standby_manager"),
     ),
     signals=(
         Signal(
@@ -303,6 +305,7 @@ NODE = Interface(
             " legs are rebuilt immediately. Refused if the node is reachable.",
             Action.MANAGE_NODES, raises=(ConflictError, NotFoundError),
         ),
+        *pair_methods.NODE_METHODS,
     ),
     properties=(
         Property("Id", "id", changes=False),
@@ -322,6 +325,7 @@ NODE = Interface(
         Property("Capacity", "capacity_bytes"),
         Property("Used", "used_bytes"),
         Property("Free", "free_bytes"),
+        Property("FenceDevices", "fence_devices"),
     ),
 )  # fmt: skip
 

@@ -13,6 +13,7 @@ from vastskyd.dbus.change_signals import ChangeSignals
 from vastskyd.dbus.dispatch import Service
 from vastskyd.dbus.errors import ProtocolError, internal_error
 from vastskyd.dbus.exported_objects import ExportedObjects
+from vastskyd.dbus.interfaces import INTERFACES
 from vastskyd.dbus.job_objects import JobTracker
 from vastskyd.dbus.message_bus import (
     BusType,
@@ -34,6 +35,7 @@ from vastskyd.ports.unexpected_errors import as_vastsky_error
 log = logging.getLogger(__name__)
 
 ANSWER_TIMEOUT_S = 120.0  # a backstop: each request has its own, shorter timeout
+_EXTRA_S = {m.name: m.extra_s for each in INTERFACES for m in each.methods if m.extra_s}
 BUS_TIMEOUT_S = 10.0
 DBUS = "org.freedesktop.DBus"
 WAITS = ("Wait", "GetRevision")
@@ -129,7 +131,7 @@ class DbusServer:
 
     async def _answer(self, call: Message, sender: str) -> None:
         try:
-            async with asyncio.timeout(ANSWER_TIMEOUT_S):
+            async with asyncio.timeout(ANSWER_TIMEOUT_S + _EXTRA_S.get(call.member, 0.0)):
                 reply = await self._reply(call, sender)
             self._send(call, reply)
         except TimeoutError:

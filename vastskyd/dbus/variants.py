@@ -99,6 +99,8 @@ def signature(kind: inspect.Type, name: str = "") -> str:
             return "s"
         case inspect.StructType():
             return "a{sv}"
+        case inspect.DictType(key_type=inspect.StrType(), value_type=inspect.StrType()):
+            return "a{ss}"
         case inspect.VarTupleType(item_type=item):
             return "a" + signature(item, name)
         case inspect.TupleType(item_types=items):

@@ -596,6 +596,7 @@ class Host:
             volumes=() if self._member is None else self._member.local_volumes(),
             disks=() if self._member is None else self._member.local_disks(),
             problems=self._problems(),
+            standby_manager="" if identity is None else identity.standby_manager,
         )
 
 

@@ -6,7 +6,8 @@ from typing import Any
 import click
 
 from vastskyd.cli.aliases import group
-from vastskyd.cli.completion import node_names
+from vastskyd.cli.commands.node_fence import CommandWithFence, fence, read_devices, set_devices
+from vastskyd.cli.completion import fence_agents, node_names
 from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import change_each, start_job
 from vastskyd.cli.options import (
@@ -21,7 +22,7 @@ from vastskyd.cli.options import (
 from vastskyd.cli.output.disk import short_name
 from vastskyd.cli.output.node import node_state
 from vastskyd.cli.output.table import Column, print_table
-from vastskyd.cli.output.text import paint, print_properties, say
+from vastskyd.cli.output.text import name_some, paint, print_properties, say
 from vastskyd.cli.output.volume import health
 from vastskyd.cli.output.watch import print_answer, print_query, watch_options
 from vastskyd.model.api import requests, views
@@ -31,8 +32,6 @@ from vastskyd.model.errors import BusyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.state.reported_state import BAD_BLOCK_LOG
 from vastskyd.model.units import format_size
-
-_NAMES_MAX = 10
 
 _LARGE_PAGES = "over 4 KiB, so this head has no parity and no bad block log"
 _COLUMNS = (
@@ -227,8 +226,7 @@ def maintain(name: str, require_idle: bool, options: RequestOptions, **plan: Any
 
 def _check_idle(client: Client, name: NodeId, job: Job) -> None:
     if volumes := _volumes_on(client, name):
-        names, more = [each.name for each in volumes[:_NAMES_MAX]], len(volumes) - _NAMES_MAX
-        listed = ", ".join(names) + (f" and {more} more" if more > 0 else "")
+        listed = name_some([each.name for each in volumes])
         raise BusyError(
             f"volumes are still attached to {name}: {listed}. Otherwise {job.message}",
             hint="stop their programs, repair their standby heads, or detach them, and repeat the"
@@ -273,24 +271,56 @@ def fail(names: tuple[str, ...], options: RequestOptions) -> None:
         change_each(client, changes, options, "fail", "declared lost")
 
 
-@node.command("set")
+@node.command("set", cls=CommandWithFence)
 @click.argument("name", metavar="NODE", callback=not_empty, shell_complete=node_names)
 @option("--rack", field=requests.SetNode.rack, metavar="RACK")
 @option("--role", "roles", field=requests.SetNode.roles, multiple=True, type=Choice(Role))
+@click.option("--fence", "agents", multiple=True, metavar="AGENT", shell_complete=fence_agents,
+              help="The fence agent of a device that switches the node's power, such as"
+              " fence_ipmilan. Repeat it for a second device.")  # fmt: skip
+@click.option("--fence-options-file", "files", multiple=True, metavar="FILE", callback=not_empty,
+              type=click.Path(allow_dash=True, readable=False),
+              help="Read the options of that agent from FILE, or from standard input if FILE is -."
+              " Each --fence needs one.")  # fmt: skip
+@option("--no-fence", is_flag=True, help="Remove the node's fence devices.")
 @job_options
-def set_(name: str, rack: str | None, roles: tuple[Role, ...], options: RequestOptions) -> None:
-    """Change a node's rack or roles.
+def set_(
+    name: str,
+    rack: str | None,
+    roles: tuple[Role, ...],
+    agents: tuple[str, ...],
+    files: tuple[str, ...],
+    no_fence: bool,
+    options: RequestOptions,
+) -> None:
+    """Change a node's rack, roles or fence devices.
 
     Volumes stay online, and no data is moved. A role that is in use cannot be removed.
 
-    \b
-    Example:
-      vastskyctl node set store3 --rack b --role storage,head
+    Fence devices let a standby manager take over automatically. Only root may set them, and --fence
+    replaces the node's earlier devices. Test each one with `node fence` afterwards.
 
-    With --json: Job.
+    \b
+    Examples:
+      vastskyctl node set store3 --rack b --role storage,head
+      vastskyctl node set host2 --fence fence_ipmilan --fence-options-file host2.conf
+
+    With --json: Job; NodeView with --fence or --no-fence.
+    \f
+    The file has one `name=value` line for each option that the agent's manual page lists under
+    STDIN PARAMETERS. Blank lines and lines that begin with `#` are ignored, as are spaces around
+    the name and the value. Enclose a value in double quotes to keep such spaces. No command shows
+    the options again.
     """
-    if rack is None and not roles:
-        raise click.UsageError("specify --rack or --role")
+    has_fence = bool(agents or files)
+    if [rack is not None or bool(roles), has_fence, no_fence].count(True) != 1:
+        raise click.UsageError("specify --rack or --role, or else either --fence or --no-fence")
+    if has_fence or no_fence:
+        set_devices(NodeId(name), read_devices(agents, files), options)
+        return
     request = requests.SetNode(node=NodeId(name), rack=rack, roles=roles)
     with connect() as client:
         start_job(client, request, options)
+
+
+node.add_command(fence)

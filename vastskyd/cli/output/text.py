@@ -18,6 +18,7 @@ from vastskyd.model.errors import InvalidError, VastskyError
 from vastskyd.model.record import Record
 
 _GAP = 2  # spaces between columns
+_NAMES_MAX = 10
 _COLOURS = {
     "green": "ok online redundant in-sync done attached available passed serving",
     "yellow": "degraded rebuilding behind joining enrolling draining retiring creating fencing"
@@ -150,6 +151,12 @@ def confirm(question: str, *, yes: bool = False) -> None:
     if not yes:
         require_terminal()
         click.confirm(question, abort=True)
+
+
+def name_some(names: Sequence[str], total: int = 0) -> str:
+    """Lists the first names, and counts the others. `total` includes names that were omitted."""
+    more = max(total, len(names)) - _NAMES_MAX
+    return ", ".join(names[:_NAMES_MAX]) + (f" and {more} more" if more > 0 else "")
 
 
 def format_time(time_s: float) -> str:

@@ -16,7 +16,7 @@ from vastskyd.manager.state.context import Policy
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.cluster.records import JOINING_ROLES, FailureDomain, Role
-from vastskyd.model.errors import FailedError, InvalidError, UnreachableError
+from vastskyd.model.errors import ConflictError, FailedError, InvalidError, UnreachableError
 from vastskyd.model.ids import node_id
 from vastskyd.model.record import Record
 from vastskyd.model.units import GIB
@@ -38,6 +38,7 @@ POLICY = Policy(rebuild_delay_s=30.0)
 TUNING = Tuning(leg_timeout_s=3.0, smart_interval_s=10.0, allowed_units=("my-db.service",))
 _START_TIMEOUT_S = 60.0
 _PERMIT_TIMEOUT_S = 10.0
+_BOOT_S = 10.0
 _ALLOWED_MAX = 64
 _POLL_S = 0.02
 
@@ -96,6 +97,17 @@ class LiveCluster(DaemonCluster):
             world, shape, policy=policy, tuning=tuning, disk_bytes=disk_bytes, name=name,
             copies_apart=copies_apart, auto_managers=not one_manager,
         )  # fmt: skip
+        world.fence_devices.switch_on = self._boot_soon
+
+    def _boot_soon(self, name: str) -> None:
+        async def boot() -> None:
+            await asyncio.sleep(_BOOT_S)
+            if not self.world.hosts[name].powered:
+                self.power_on(name)
+                self.changed()
+
+        self.changed()
+        self.world.spawn(boot())
 
     def member(self, ports: DaemonPorts) -> ClusterNode:
         loop = asyncio.get_running_loop()
@@ -117,9 +129,12 @@ class LiveCluster(DaemonCluster):
         powered = (name for name, host in self.world.hosts.items() if host.powered)
         return next(powered, self.manager)
 
-    async def in_daemon(self, call: Callable[[ClusterNode], Coroutine[Any, Any, T]]) -> T:
-        """Runs `call` as a task of the local host's daemon, so that it dies with the daemon."""
-        name = self.local_host
+    async def in_daemon(
+        self, call: Callable[[ClusterNode], Coroutine[Any, Any, T]], host: str = ""
+    ) -> T:
+        """Runs `call` as a task of a host's daemon, so that it dies with the daemon. The default is
+        the local host."""
+        name = host or self.local_host
         if name in self.world.daemons and name in self.members:
             task: asyncio.Task[T] = self.world.daemons[name].door.spawn(call(self.members[name]))
             try:
@@ -178,6 +193,44 @@ class LiveCluster(DaemonCluster):
         ]
         await asyncio.gather(*loads, return_exceptions=True)
         return await self.in_daemon(lambda member: member.load_key(request))
+
+    async def take_over(self, request: requests.TakeOver) -> views.Takeover:
+        host = self._host_of_pair()
+        taken = await self.in_daemon(lambda member: member.in_pair().take_over(request), host)
+        if taken.changed and not request.dry_run:
+            await self._await_manager()
+        return taken
+
+    async def fence_node(self, request: requests.FenceNode) -> views.FenceTest:
+        """Runs the test on the other host of the pair, since the user cannot choose a host."""
+        host = self._host_of_pair(but=request.node)
+        tested = await self.in_daemon(lambda member: member.in_pair().test_fence(request), host)
+        if tested.took_over and not request.dry_run:
+            await self._await_manager()
+        return tested
+
+    def _host_of_pair(self, but: str = "") -> str:
+        """Returns a running host of the pair. Without one, the local host explains the refusal."""
+        known = self.members[self.local_host].identity
+        pair = (known.manager, known.standby_manager) if known.standby_manager else ()
+        hosts = [name for name in self.world.hosts if name in pair and name != but]
+        host = next((name for name in hosts if self.world.hosts[name].powered), None)
+        return host or (hosts[0] if hosts and but else self.local_host)
+
+    async def _await_manager(self) -> None:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_START_TIMEOUT_S):
+                while not await self._is_local_host_online():  # noqa: ASYNC110
+                    await asyncio.sleep(_POLL_S)
+
+    async def _is_local_host_online(self) -> bool:
+        try:
+            nodes = (await self.ask(requests.ListNodes(), views.NodeList)).nodes
+        except UnreachableError:
+            return False
+        except ConflictError:  # the manager awaits a recovery
+            return True
+        return any(each.id == self.local_host and each.state == "online" for each in nodes)
 
     async def run_job(self, request: Record) -> None:
         """Waits for the job that the request starts. Raises FailedError if it fails."""

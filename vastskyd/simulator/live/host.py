@@ -109,6 +109,8 @@ class SimulatedHost:
                 connected=member.connected,
                 volumes=member.local_volumes(),
                 disks=member.local_disks(),
+                problems=member.pair.problems() if member.pair else (),
+                standby_manager=member.identity.standby_manager,
             )
             if view != self._view:
                 self._view = view
@@ -146,6 +148,14 @@ class SimulatedHost:
         """Loads the key on all running heads, since commands run on only one of them."""
         loaded: views.LoadedKey = await self.apply(lambda cluster: cluster.load_key(request))
         return loaded
+
+    async def take_over(self, request: requests.TakeOver) -> views.Takeover:
+        taken: views.Takeover = await self.apply(lambda cluster: cluster.take_over(request))
+        return taken
+
+    async def fence_node(self, request: requests.FenceNode) -> views.FenceTest:
+        tested: views.FenceTest = await self.apply(lambda cluster: cluster.fence_node(request))
+        return tested
 
     def local(self) -> views.LocalView:
         return self._view

@@ -12,8 +12,9 @@ from click.core import ParameterSource
 from vastskyd.cli.aliases import group
 from vastskyd.cli.commands.cluster.backup import backup, restore
 from vastskyd.cli.commands.cluster.key import key
+from vastskyd.cli.commands.cluster.pair import set_standby_manager, take_over
 from vastskyd.cli.commands.cluster.recover import recover
-from vastskyd.cli.completion import node_names
+from vastskyd.cli.completion import head_names, node_names
 from vastskyd.cli.connect import Client, ask_local, connect
 from vastskyd.cli.job_wait import change_now, check_request, start_job
 from vastskyd.cli.notices import warn
@@ -24,6 +25,7 @@ from vastskyd.cli.options import (
     duration_s,
     job_options,
     json_option,
+    not_empty,
     option,
     yes_option,
 )
@@ -127,6 +129,10 @@ def init(**fields: Any) -> None:
         field=requests.SetStorageTrust.trusted, default=None)  # fmt: skip
 @option("--manager", "managers", field=requests.SetManagers.managers, multiple=True,
         metavar="NODE", shell_complete=node_names)  # fmt: skip
+@option("--standby-manager", "standby", field=requests.SetStandbyManager.node, metavar="NODE",
+        callback=not_empty, shell_complete=head_names)  # fmt: skip
+@option("--no-standby-manager", "no_standby", is_flag=True,
+        help="Continue without a standby manager, and forget the fence devices.")  # fmt: skip
 @job_options
 def set_(
     copies_apart: FailureDomain | None,
@@ -136,6 +142,8 @@ def set_(
     default_copies: int | None,
     trusted: bool | None,
     managers: tuple[str, ...],
+    standby: str | None,
+    no_standby: bool,
     options: RequestOptions,
 ) -> None:
     """Change the failure domain, the defaults of new volumes, trust, or the manager nodes.
@@ -148,12 +156,16 @@ def set_(
     etcd. Volumes stay online during the change. --manager overrides the automatic choice of three
     managers, and cannot be combined with the other settings.
 
+    With two heads, a standby manager keeps a copy of the manager's records, so that it can take
+    over. The command waits until that copy is synchronized. This option also stands alone.
+
     \b
     Examples:
       vastskyctl cluster set --failure-domain host
       vastskyctl cluster set --allow-unencrypted-transports --transport iscsi
       vastskyctl cluster set --default-cache write-back
       vastskyctl cluster set --manager head1 --manager head2 --manager store1
+      vastskyctl cluster set --standby-manager host2
 
     With --json: ClusterStatus; Job with --manager.
     """
@@ -165,12 +177,16 @@ def set_(
         trusted=trusted,
         allow_unencrypted_transports=unencrypted,
     )
-    if bool(settings.parts()) == bool(managers):
+    if sum(map(bool, (settings.parts(), managers, standby, no_standby))) != 1:
         raise click.UsageError(
             "specify --failure-domain, --transport, --default-cache, --default-copies,"
-            " --[no-]allow-unencrypted-transports or --[no-]trust-storage-hosts, or --manager alone"
+            " --[no-]allow-unencrypted-transports or --[no-]trust-storage-hosts, or --manager"
+            " alone, or --[no-]standby-manager alone"
         )
     with connect() as client:
+        if standby or no_standby:
+            set_standby_manager(client, standby or "", options)
+            return
         if managers:
             request = requests.SetManagers(managers=tuple(map(NodeId, managers)))
             start_job(client, request, options)
@@ -405,5 +421,6 @@ def _report(host: views.Initialised, *, dry_run: bool) -> None:
 
 cluster.add_command(key)
 cluster.add_command(recover)
+cluster.add_command(take_over)
 cluster.add_command(backup)
 cluster.add_command(restore)

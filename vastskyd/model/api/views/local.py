@@ -36,7 +36,7 @@ class LocalVolume(Record):
 class LocalView(Record):
     """The state of this host, available without the manager."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"problems": 1}
+    ADDED: ClassVar[Mapping[str, int]] = {"problems": 1, "standby_manager": 8}
 
     version: str
     """The version of the running vastskyd."""
@@ -54,6 +54,8 @@ class LocalView(Record):
     """This host's disks."""
     problems: tuple[str, ...] = ()
     """Descriptions of vastskyd's own current problems on this host."""
+    standby_manager: str = ""
+    """The standby manager, as far as this host knows; empty if there is none."""
 
 
 class Initialised(Record):
