@@ -13,6 +13,7 @@ from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ProcessPoolExecutor, as_completed
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import count, takewhile
 from multiprocessing import get_context
 
@@ -31,6 +32,7 @@ from tests.sim import (
 )
 from tests.sim.disaster.storm import DisasterStorm
 from tests.sim.disaster.virtual_storm import VirtualStorm
+from tests.sim.pair import storm as pair
 from tests.sim.season import Mode
 from tests.sim.transient_storm import TransientStorm
 
@@ -68,6 +70,7 @@ STORMS = {
     "disaster": DisasterStorm.run_seed,
     "disaster-vm": VirtualStorm.run_seed,
     "transient": TransientStorm.run_seed,
+    **{f"pair-{mode}": partial(pair.PairStorm.run_seed, mode) for mode in pair.Mode},
 }
 """In "lossy" ones the manager's records are lost, too."""
 MODES = (*(mode.value for mode in Mode), *STORMS)

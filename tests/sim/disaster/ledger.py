@@ -104,11 +104,14 @@ class Ledger:
         """Reads the other history of a split brain. Its writes were offered, and are not lost."""
         with contextlib.suppress(NotFoundError, IoError, PowerLostError, TimeoutError):
             async with asyncio.timeout(READ_WITHIN_S):
-                for grain in GRAINS:
-                    tag = await self._read(head, other, grain)
-                    self._excused.update(write.tag for write in self._history(tag))
+                self._excused |= await self.history_of(other, head)
             return True
         return False
+
+    async def history_of(self, volume: str, head: str) -> set[int]:
+        """Returns the tags of the writes that have led to the volume's contents."""
+        tags = [await self._read(head, volume, grain) for grain in GRAINS]
+        return {write.tag for tag in tags for write in self._history(tag)}
 
     def give_up_history(self, volume: str) -> None:
         """Accepts a loss on one side of a split brain, which the other side has always seen."""
