@@ -33,6 +33,8 @@ _SUSPECT_S = 2 * POLL_S
 # The session with a host that is off ends after `timeouts.dead_after_s`.
 _SESSION_END_S = 120.0
 _SESSION_POLL_S = 0.1
+# A remainder that is only a rounding error would make the loop spin.
+_SLEEP_MIN_S = 0.01
 
 
 class ActiveManager:
@@ -124,8 +126,10 @@ class ActiveManager:
         replication = self._replication
         replication.end_term_if_abandoned()
         quiet_s = self._clock.monotonic_s() - replication.heard_s
-        if not replication.must_fence or quiet_s < _SUSPECT_S:
-            await self._clock.sleep(min(POLL_S, _SUSPECT_S - quiet_s % _SUSPECT_S))
+        if not replication.must_fence:
+            await self._clock.sleep(POLL_S)
+        elif quiet_s < _SUSPECT_S:
+            await self._clock.sleep(max(_SLEEP_MIN_S, _SUSPECT_S - quiet_s))
         elif replication.hold_left_s <= 0:
             replication.continue_alone("it has not answered, and was not switched off")
         elif not await self._fence():
