@@ -2,7 +2,11 @@
 
 import asyncio
 import contextlib
+import math
 
+import pytest
+
+from tests.sim import runs
 from tests.sim.certified import CertifiedCluster
 from tests.sim.disaster import ledger, site
 from tests.sim.shapes import all_roles
@@ -12,14 +16,17 @@ from vastskyd.manager.state.context import Policy
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.pairs import FenceDevice
 from vastskyd.model.cluster.records import Role
-from vastskyd.model.errors import VastskyError
+from vastskyd.model.errors import ConflictError, VastskyError
 from vastskyd.model.units import GIB
 from vastskyd.node.cluster_node import Tuning
+from vastskyd.simulator import loop
 from vastskyd.simulator.loop import Signal, SimClock
 
 NETWORK = "192.0.2.0/24"
 OTHER = {"n1": "n2", "n2": "n1"}
 BOOT_S = 20.0
+# Longer than every hold, window and fence.
+LONG_S = 90.0
 
 
 def device_of(host, agent="fence_ipmilan"):
@@ -106,21 +113,74 @@ class PairSite(site.Site):
         except AssertionError as error:
             raise AssertionError(f"not healthy: {self.last_status}") from error
 
+    async def ctl(self, command, host=""):
+        result = await self.run(host or self.manager, command)
+        assert not result.code, result.output
+        return result.output
+
+    async def refusal(self, host, request, kind=ConflictError):
+        """Returns the message and the hint."""
+        with pytest.raises(kind) as raised:
+            await self.answer(host, request)
+        return f"{raised.value.message}; {raised.value.hint}"
+
+    async def await_problem(self, kind, within_s=120):
+        async def find():
+            self.last_status = status = await self.shown_status()
+            return [each for each in status.worst_problems if each.kind == kind] if status else []
+
+        try:
+            await self.until(f"status reports {kind}", within_s, find)
+        except AssertionError as error:
+            raise AssertionError(f"no problem {kind}: {self.last_status}") from error
+        return next(each for each in self.last_status.worst_problems if each.kind == kind)
+
+    async def reboot(self, host):
+        """Resets the host, and waits until its daemon runs."""
+        self.world.power_cut(host)
+        await asyncio.sleep(5)
+        self.boot(host)
+        await asyncio.sleep(1)
+
+    async def take_over(self, host, *, force=False):
+        """Like the real command, it returns when the host leads."""
+        taken = await self.answer(host, requests.TakeOver(force=force))
+        await self.until(f"{host} leads", 30, lambda: self.leads(host))
+        return taken
+
+    async def leads(self, host):
+        with contextlib.suppress(VastskyError):
+            return (await self.answer(host, requests.ShowStatus())).manager == host
+        return False
+
+    async def stays_passive(self, host, for_s=LONG_S):
+        """Checks that the host neither leads nor acknowledges a write."""
+        before = len(self.ledger.writes)
+        for volume in self.ledger.volumes:
+            self.world.spawn(self._write_until_acknowledged(host, volume, for_s))
+        await asyncio.sleep(for_s)
+        writes = list(self.ledger.writes.values())[before:]
+        assert not [each for each in writes if each.is_acknowledged and each.head == host]
+        assert not await self.leads(host)
+
+    async def _write_until_acknowledged(self, host, volume, for_s):
+        end_s = self.world.now_s() + for_s
+        while self.world.now_s() < end_s:
+            before = len(self.ledger.writes)
+            if host in self.ledger.heads_of(volume):
+                await self.ledger.write(host, volume, 0)
+            recent = list(self.ledger.writes.values())[before:]
+            if any(w.is_acknowledged and (w.head, w.volume) == (host, volume) for w in recent):
+                return
+            await asyncio.sleep(0.1)
+
     async def write_on(self, host, *volumes, within_s=60):
         """Returns how long it takes until the host has acknowledged a write to each volume."""
-
-        async def write(volume):
-            while True:
-                before = len(self.ledger.writes)
-                if host in self.ledger.heads_of(volume):
-                    await self.ledger.write(host, volume, 0)
-                recent = list(self.ledger.writes.values())[before:]
-                if any(w.is_acknowledged and (w.head, w.volume) == (host, volume) for w in recent):
-                    return
-                await asyncio.sleep(0.1)
-
         began_s = self.world.now_s()
-        writes = [self.world.spawn(write(volume)) for volume in volumes]
+        writes = [
+            self.world.spawn(self._write_until_acknowledged(host, volume, math.inf))
+            for volume in volumes
+        ]
         _, pending = await asyncio.wait(writes, timeout=within_s)
         for each in pending:
             each.cancel()
@@ -134,3 +194,39 @@ class PairSite(site.Site):
 
     def event_kinds(self):
         return [each.kind for each in self.state().events.values()]
+
+    async def second_volume(self, name):
+        """Waits until `status` reports the volume's split brain. Returns the other history's name,
+        and the writes that it has."""
+        await self.await_problem("split-brain")
+        first = self.state_of(name)
+        (other,) = (v.name for v in self.state().volumes.values() if v.split_from == first.id)
+        assert any(other in each for each in (await self.shown_status()).problems)
+        await self.ctl(f"volume attach {other} {self.manager}")
+        tag = await self.world.hosts[self.manager].read(other, 0)
+        assert await self.ledger.inspect(other, self.manager)
+        await self.ctl(f"volume detach {other}")
+        return other, self.ledger.writes[tag]
+
+    def last_write(self, host, volume):
+        writes = (w for w in reversed(self.ledger.writes.values()) if w.is_acknowledged)
+        return next(each for each in writes if (each.head, each.volume) == (host, volume))
+
+
+def scenario(story, *, stores=0, unexpected=("split-brain", "leg-replaced"), **options):
+    """Runs the story on a pair with data, which must then become healthy and have every write."""
+
+    async def main():
+        site = PairSite(stores=stores)
+        await site.set_up(**options)
+        await site.write_on(site.manager, "a")
+        await site.write_on(site.standby, "b")
+        await story(site)
+        await site.await_health()
+        await site.check_writes()
+        assert not set(unexpected) & set(site.event_kinds())
+
+    loop.run(main(), limit_s=4 * 3600)
+
+
+paired = runs.decorator(scenario)

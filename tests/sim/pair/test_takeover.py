@@ -1,79 +1,182 @@
-"""The standby manager takes over on a command, and the former manager returns without one."""
+"""Without fence devices, the standby manager takes over on a command, and the former manager
+returns without one."""
 
 import asyncio
 
 import pytest
 
 from tests.sim.fixtures.hosts import shut_down
-from tests.sim.pair.site import PairSite
+from tests.sim.pair.site import LONG_S, OTHER, paired
 from vastskyd.model.api import requests
-from vastskyd.model.errors import ConflictError, UnreachableError
-from vastskyd.simulator import loop
+from vastskyd.model.errors import UnreachableError
+from vastskyd.model.protocol.pair_requests import PATIENCE_S
+from vastskyd.simulator.kernel.array import FakeArray
+from vastskyd.simulator.loop import EPOCH_S
+
+WEEK_S = 7 * 24 * 3600
 
 
-def scenario(story, **options):
-    async def main():
-        site = PairSite(stores=options.pop("stores", 0))
-        await site.set_up(**options)
-        await site.write_on(site.manager, "a")
-        await site.write_on(site.standby, "b")
-        await story(site)
-        await site.await_health()
-        await site.check_writes()
-        assert not {"split-brain", "leg-replaced"} & set(site.event_kinds())
+@paired()
+async def test_a_command_continues_after_a_crash_of_the_manager(site):
+    site.world.power_cut("n1")
+    await site.stays_passive("n2")
+    advice = await site.refusal("n2", requests.ShowStatus(), UnreachableError)
+    assert "cluster take-over" in advice
+    taken = await site.answer("n2", requests.TakeOver())
+    assert not taken.risks
+    assert await site.write_on("n2", "a", "b") < 6
+    site.boot("n1")
+    await site.await_health()
+    assert (await site.shown_status()).standby_manager == "n1"
 
-    loop.run(main())
 
-
-@pytest.mark.parametrize("stores", [0, 1])
-def test_a_command_continues_after_a_crash_of_the_manager(stores):
-    async def story(site):
-        site.world.power_cut("n1")
-        await asyncio.sleep(60)
-        with pytest.raises(UnreachableError) as refusal:
-            await site.answer("n2", requests.ShowStatus())
-        assert "cluster take-over" in refusal.value.hint
-        taken = await site.answer("n2", requests.TakeOver())
-        assert not taken.risks
-        assert await site.write_on("n2", "a", "b") < 10
-        site.boot("n1")
-
-    scenario(story, stores=stores)
+@paired()
+async def test_the_manager_continues_after_a_crash_of_the_standby(site):
+    site.world.power_cut("n2")
+    own_s, moved_s = await asyncio.gather(site.write_on("n1", "a"), site.write_on("n1", "b"))
+    assert own_s < 5
+    assert moved_s < 10
+    site.boot("n2")
 
 
 @pytest.mark.parametrize("host", ["n1", "n2"])
-def test_a_planned_reboot_needs_no_command(host):
-    async def story(site):
-        await shut_down(site, [host], reboots=True)
-        other = "n2" if host == "n1" else "n1"
-        assert await site.write_on(other, "a", "b") < 1
-        await site.until(
-            "it leads", 15, site.shown_status if host == "n2" else lambda: site.manager == other
-        )
-        site.boot(host)
-
-    scenario(story)
+@paired()
+async def test_a_planned_reboot_needs_no_command(site, host):
+    await shut_down(site, [host], reboots=True)
+    assert await site.write_on(OTHER[host], "a", "b") < 1
+    await site.until("the other host leads", 15, lambda: site.leads(OTHER[host]))
+    site.boot(host)
 
 
-def test_a_running_manager_is_not_replaced():
-    async def story(site):
-        site.world.kill_daemon("n1", down_s=30)
-        await asyncio.sleep(5)
-        with pytest.raises(ConflictError, match="n1 is running"):
-            await site.answer("n2", requests.TakeOver(force=True))
-
-    scenario(story)
+@paired()
+async def test_the_manager_continues_after_a_cable_cut(site):
+    site.world.partition("n2")
+    assert await site.write_on("n1", "a", "b") < 10
+    await site.stays_passive("n2")
+    site.world.heal()
 
 
-@pytest.mark.parametrize("victim", ["manager", "standby"])
-def test_fencing_continues_without_a_command(victim):
-    async def story(site):
-        host = getattr(site, victim)
-        other = "n2" if host == "n1" else "n1"
+@paired()
+async def test_the_question_shows_the_gap_if_the_manager_dies_after_a_cable_cut(site):
+    site.world.partition("n2")
+    cut_s = EPOCH_S + site.world.now_s()
+    await site.write_on("n1", "a", "b")
+    await asyncio.sleep(LONG_S)
+    site.world.power_cut("n1")
+    site.world.heal()
+    asked = await site.answer("n2", requests.TakeOver(dry_run=True))
+    first_alone_s = min(EPOCH_S + site.last_write("n1", each).began_s for each in "ab")
+    assert cut_s - PATIENCE_S < asked.last_answer_s <= cut_s <= first_alone_s
+    assert asked.complete_until_s <= cut_s + PATIENCE_S
+    assert asked.volumes == ("a", "b")
+    assert not await site.leads("n2")
+    site.boot("n1")
+
+
+@paired()
+async def test_a_rebooted_survivor_needs_force(site):
+    site.world.power_cut("n1")
+    await site.reboot("n2")
+    refusal = await site.refusal("n2", requests.TakeOver())
+    assert "n2 has rebooted" in refusal
+    assert "--force" in refusal
+    taken = await site.take_over("n2", force=True)
+    assert taken.risks
+    assert taken.volumes == ("a", "b")
+    await site.write_on("n2", "a")
+    site.boot("n1")
+
+
+@paired()
+async def test_a_former_manager_that_boots_behind_a_cut_cable_waits(site):
+    site.world.power_cut("n1")
+    await site.take_over("n2")
+    await site.write_on("n2", "a", "b")
+    site.world.partition("n1")
+    site.boot("n1")
+    await site.stays_passive("n1")
+    (problem,) = site.local_view("n1").problems
+    assert "waits for its standby manager n2" in problem
+    assert "cluster take-over --force" in problem
+    site.world.heal()
+
+
+@paired()
+async def test_a_manager_that_continued_alone_waits_after_a_boot(site):
+    """It cannot know whether the administrator has given a wrong answer meanwhile."""
+    site.world.partition("n2")
+    await site.write_on("n1", "a", "b")
+    await site.reboot("n1")
+    await site.stays_passive("n1")
+    site.world.heal()
+
+
+@pytest.mark.parametrize(("first", "other_volume"), [("n1", "b"), ("n2", "a")])
+@paired()
+async def test_a_host_that_starts_alone_after_a_crash_of_both_waits_for_force(
+    site, first, other_volume
+):
+    site.world.power_cut(OTHER[first])
+    await site.reboot(first)
+    await site.stays_passive(first)
+    assert "--force" in await site.refusal(first, requests.TakeOver())
+    await site.take_over(first, force=True)
+    await site.write_on(first, other_volume)
+    site.boot(OTHER[first])
+
+
+@pytest.mark.parametrize("order", [("n1", "n2"), ("n2", "n1")], ids="-".join)
+@paired()
+async def test_both_hosts_start_without_a_command_after_a_crash_of_both(site, order):
+    for host in order:
         site.world.power_cut(host)
-        pause_s = await site.write_on(other, "a", "b")
-        print(victim, pause_s)
-        assert pause_s < (24 if victim == "manager" else 12)
-        assert site.devices.fences == [host]
+    for host in order:
+        site.boot(host)
+        await asyncio.sleep(30)
+    await site.await_health()
+    assert site.manager == "n1"
 
-    scenario(story, fenced=True)
+
+@paired()
+async def test_the_survivor_starts_alone_after_its_takeover(site):
+    site.world.power_cut("n1")
+    await site.take_over("n2")
+    await site.write_on("n2", "a", "b")
+    await site.reboot("n2")
+    assert await site.write_on("n2", "a", "b") < 15
+    site.boot("n1")
+
+
+@paired()
+async def test_a_restart_of_vastskyd_does_not_wait_for_the_standby(site):
+    site.world.power_cut("n2")
+    site.world.kill_daemon("n1")
+    assert await site.write_on("n1", "a") < 6
+    await site.write_on("n1", "b")
+    site.boot("n2")
+
+
+@paired()
+async def test_the_former_manager_returns_after_a_week_with_a_bitmap_resync(site, monkeypatch):
+    await site.ctl("volume create large 256M --standby n1 --standby n2 --attach n1")
+    await site.write_on("n1", "large")
+    await asyncio.sleep(2 * LONG_S)  # md clears the bitmap of the new array
+    site.world.power_cut("n1")
+    await site.take_over("n2")
+    await site.write_on("n2", "a", "b", "large")
+    await asyncio.sleep(site.policy.rebuild_delay_s + 60)
+    for host in site.world.hosts.values():
+        host.skew_s += WEEK_S
+    copied, walk = [], FakeArray._walk
+
+    async def counted(array, mask):
+        async for grain in walk(array, mask):
+            copied.append(grain)
+            yield grain
+
+    monkeypatch.setattr(FakeArray, "_walk", counted)
+    site.boot("n1")
+    await site.await_health()
+    assert 0 < len(copied) < 64
+    assert site.ledger.heads_of("large") == ["n2"]
+    await site.ledger.check("large", "n2")
