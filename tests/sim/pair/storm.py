@@ -134,12 +134,12 @@ class PairStorm(PairSite):
     async def _set_up(self) -> None:
         rng = self.rng
         await self.set_up(fenced=self.mode is Mode.FENCED, volumes=False)
-        await self.add_service("a", self.manager, 10, rng.choice(("", "--cache write-back")))
+        await self.add_service("a", self.manager, 10)
         await self.add_service("b", self.standby, 11, "--thin")
         if SHARED in self.ledger.volumes:
-            head = rng.choice(list(OTHER))
+            head, cache = rng.choice(list(OTHER)), rng.choice(("write-through", "write-back"))
             for command in (
-                f"volume create {SHARED} 16M --shared --attach {head}",
+                f"volume create {SHARED} 16M --shared --cache {cache} --attach {head}",
                 f"volume attach {SHARED} {OTHER[head]} --also",
             ):
                 result = await self.run(head, command)
@@ -188,7 +188,7 @@ class PairStorm(PairSite):
             await asyncio.sleep(2)
             for name, host in self.world.hosts.items():
                 if not host.powered and (name not in boots or boots[name].done()):
-                    boots[name] = self._start(_after(some_s(rng, 3, 150), self.boot, name))
+                    boots[name] = self._start(_after(some_s(rng, 6, 150), self.boot, name))
 
     async def _request(self, host: str, request: Record) -> Record | None:
         with contextlib.suppress(VastskyError):
@@ -225,7 +225,7 @@ class PairStorm(PairSite):
     async def strike(self) -> None:
         """Returns when every fault has been repaired. Faults and requests overlap."""
         rng, faults = self.rng, self._faults()
-        changes = (self._move, self._move, self._snapshot, self._clone, self._relabel)
+        changes = (self._move, self._share, self._snapshot, self._clone, self._relabel)
         end_s = self.world.now_s() + STORM_S
         while self.world.now_s() < end_s:
             await asyncio.sleep(some_s(rng, 2, 90))
@@ -352,6 +352,12 @@ class PairStorm(PairSite):
         volume = self.rng.choice(self.ledger.volumes)
         await self._request(host, requests.MoveVolume(volume=volume, head=host))
 
+    async def _share(self, host: str) -> None:
+        if SHARED not in self.ledger.volumes:
+            await self._move(host)
+            return
+        await self._request(host, requests.AttachVolume(volume=SHARED, head=host, also=True))
+
     async def _snapshot(self, host: str) -> None:
         name = f"s{self.world.now_s():.0f}"
         await self._request(host, requests.CreateSnapshot(volume="b", name=name))
@@ -380,10 +386,18 @@ class PairStorm(PairSite):
                 self.boot(host)
             await asyncio.sleep(5)
             self.world.check()
+            await self._restart_programs()
             status = await self.shown_status()
             if problem := self._problem_in(status):
                 healthy_s = self.world.now_s()
                 assert healthy_s - began_s < HEALTHY_WITHIN_S, f"not healthy: {problem}"
+
+    async def _restart_programs(self) -> None:
+        """A shutdown detaches a volume without standby heads, and a recovery any that no host is
+        known to use."""
+        for name in self.ledger.volumes:
+            if (name == SHARED or self.counts["recoveries"]) and not self.owner(name):
+                await self._request(self.manager, requests.AttachVolume(volume=name, head="n1"))
 
     def _problem_in(self, status: views.ClusterStatus | None) -> str:
         if status is None:

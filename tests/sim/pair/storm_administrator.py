@@ -26,7 +26,7 @@ class Administrator:
         """Visits the host again and again, until cancelled."""
         rng = self._world.rng(f"visits of {host}")
         while True:
-            await asyncio.sleep(rng.uniform(1, rng.choice((5, 60))))
+            await asyncio.sleep(rng.uniform(1, rng.choice((4, 30))))
             with contextlib.suppress(VastskyError):
                 await self._recover(host) if host in self._recovering else await self._visit(host)
 
