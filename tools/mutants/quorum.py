@@ -484,7 +484,7 @@ MUTANTS = (
         "commit-generation-not-kept",
         "a restarted manager reuses revision numbers",
         "vastskyd/manager/managers.py",
-        ("number = 1 if before is None else before.number + 1", "number = 1"),
+        ("number = before.number + 1", "number = 1"),
         f"{_COMMITS}::test_revisions_increase_across_manager_restarts",
     ),
     mutant(

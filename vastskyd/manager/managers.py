@@ -1,5 +1,7 @@
 """Records the leader, and lists the managers' addresses for the hosts."""
 
+from msgspec.structs import replace
+
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.ages import with_term
@@ -11,10 +13,10 @@ from vastskyd.model.ids import NodeId
 
 def begin_generation(context: PlanningContext, node: NodeId) -> int:
     """Records this node as the leader, and returns the next generation number."""
-    before = context.records.generation.get("manager")
-    number = 1 if before is None else before.number + 1
-    terms = with_term(before.terms if before else (), number, context.wall_s)
-    context.records.put(Generation(number=number, terms=terms))
+    before = context.records.generation.get("manager") or Generation(number=0)
+    number = before.number + 1
+    terms = with_term(before.terms, number, context.wall_s)
+    context.records.put(replace(before, number=number, terms=terms, outdated_by=None))
     for cluster in list(context.records.cluster.values()):
         if cluster.managers and cluster.manager != node:
             context.records.update(cluster, manager=node)

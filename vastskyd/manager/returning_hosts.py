@@ -6,7 +6,9 @@ from collections.abc import Awaitable, Callable
 from vastskyd.manager.inventories import read_inventory
 from vastskyd.manager.rebuild.readmission import Hosts, hosts_with_returned_disks
 from vastskyd.manager.rules.attachment.forced_attaches import can_be_examined, unexamined_disks
+from vastskyd.manager.rules.hosts.ages import has_followed_former_manager
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.model.ages import Stamp
 from vastskyd.model.errors import VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.ports.host import Clock
@@ -35,6 +37,13 @@ class ReturningHosts:
         self._context = context
         self._readmit = readmit
         self._due = asyncio.Event()
+        self._strays: set[NodeId] = set()
+
+    def take_stamp(self, node: NodeId, stamp: Stamp | None) -> None:
+        """Notes a commit that the host has seen, and that its desired state lacks."""
+        if stamp and has_followed_former_manager(self._context().records, node, stamp):
+            self._strays.add(node)
+            self.check()
 
     def check(self) -> None:
         if self._returned():
@@ -44,7 +53,7 @@ class ReturningHosts:
         return {node.id for node in self._context().records.nodes.values() if node.is_expected}
 
     def _returned(self) -> set[NodeId]:
-        connected = self._expected() & self._peers.connected()
+        connected = (self._expected() | self._strays) & self._peers.connected()
         context = self._context()
         disks = unexamined_disks(context.records)
         unfenced = (each.node for each in disks if can_be_examined(context, each))
@@ -74,3 +83,4 @@ class ReturningHosts:
         self._watchdog.tell("returning hosts send no inventory", "; ".join(errors))
         if hosts:
             await self._readmit(hosts)
+            self._strays -= hosts.keys()

@@ -32,6 +32,7 @@ from vastskyd.manager.managers import begin_generation
 from vastskyd.manager.network_monitor import NetworkMonitor
 from vastskyd.manager.probes import Probes
 from vastskyd.manager.rebuild.readmission import Hosts, readmit
+from vastskyd.manager.rebuild.takeover import with_strays_unseen
 from vastskyd.manager.record_store import RecordStore
 from vastskyd.manager.restart_monitor import RestartMonitor
 from vastskyd.manager.returning_hosts import ReturningHosts
@@ -439,12 +440,13 @@ class Manager:
         self._due.set()
 
     async def _readmit(self, hosts: Hosts) -> None:
-        await self._change(lambda context: readmit(context, hosts))
+        await self._change(lambda context: readmit(with_strays_unseen(context, hosts), hosts))
         for node in sorted(hosts.keys() & self._peers.connected()):
             self.session_changed(node, True)
 
     def _take_stamp(self, node: NodeId, stamp: Stamp | None) -> None:
         self._ages.take_stamp(self._state, node, stamp)
+        self._returning.take_stamp(node, stamp)
         if self._ages.witness:
             self._due.set()
 

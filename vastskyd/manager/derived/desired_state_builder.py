@@ -191,7 +191,7 @@ class DesiredStateBuilder:
             managers=managers,
             settings=NodeSettings(rack=node.rack, roles=node.roles) if node.edited else None,
             history=history if history.number else None,
-            lineage=lineage_of(records),
+            lineage=lineage_of(records, node.id),
             managers_off=_are_managers_off(context),
             joint=joint_stage(node.maintenance),
             is_maintained=is_maintained(node.maintenance),

@@ -11,12 +11,14 @@ import msgspec
 from msgspec.structs import asdict, replace
 
 from vastskyd.manager.derived.desired_state import extent_spec
+from vastskyd.manager.rebuild.readmission import Hosts
+from vastskyd.manager.rules.hosts.ages import has_followed_former_manager
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import PlanningContext, Policy
 from vastskyd.manager.state.leg_status import required_segments
 from vastskyd.manager.state.node_status import NodeStatuses
 from vastskyd.model.api.views import Takeover
-from vastskyd.model.cluster.disks import DiskState, ExtentState
+from vastskyd.model.cluster.disks import Disk, DiskState, ExtentState
 from vastskyd.model.cluster.histories import History, latest, next_history
 from vastskyd.model.cluster.manager_records import Generation
 from vastskyd.model.cluster.pairs import FenceDevice
@@ -131,7 +133,14 @@ def take_over(
     if tested is not None:
         records.put(records.the_pair().with_tested(former.id, tested))
     number = generation_after_rebuild(first_revision(copy.term or 0))
-    records.put(Generation(number=number, outdated_by=next(iter(testimony.know_later), None)))
+    witnesses = (each.id for each in records.nodes.values() if not each.unseen)
+    generation = Generation(
+        number=number,
+        outdated_by=next(iter(testimony.know_later), None),
+        former_terms=copy.generation["manager"].all_terms,
+        witnesses=tuple(sorted(set(witnesses) - {new.id})),
+    )
+    records.put(generation)
     message = f"{new.id} has taken over from the manager {former.id}, because {why}"
     context.event(Severity.WARNING, "manager-changed", new.id, message)
     return records
@@ -140,15 +149,19 @@ def take_over(
 def _mark_unseen(records: Transaction, node: NodeId) -> None:
     records.update(records.nodes[node], unseen=True)
     history = records.the_cluster().history.number
-    for disk in records.disks_of(node):
-        if disk.state in (DiskState.FAILED, DiskState.ENROLLING, DiskState.UNSEEN):
-            continue
+    for disk in _disks_in_use(records, node):
         released = (e.id for e in records.extents_on(disk.id) if e.state is ExtentState.RELEASED)
-        unseen = replace(
-            disk, state=DiskState.UNSEEN, reason=_NOT_SEEN, history=history, obsolete=(*released,)
-        )
-        records.delete(disk)  # no transition leads to this state
-        records.put(unseen)
+        _put_unseen(records, replace(disk, history=history, obsolete=(*released,)))
+
+
+def _disks_in_use(records: ClusterState, node: NodeId) -> list[Disk]:
+    unused = (DiskState.FAILED, DiskState.ENROLLING, DiskState.UNSEEN)
+    return [disk for disk in records.disks_of(node) if disk.state not in unused]
+
+
+def _put_unseen(records: Transaction, disk: Disk) -> None:
+    records.delete(disk)  # no transition leads to this state
+    records.put(replace(disk, state=DiskState.UNSEEN, reason=_NOT_SEEN))
 
 
 def _context(records: ClusterState, now_s: float) -> PlanningContext:
@@ -167,6 +180,19 @@ def _no_token(_digits: int) -> str:
 
 
 # --- the return of the former manager -------------------------------------------------------
+
+
+def with_strays_unseen(context: PlanningContext, hosts: Hosts) -> PlanningContext:
+    """Prepares the readmission of witnesses that have followed the former manager after all."""
+    records = context.records
+    for node, host in sorted(hosts.items()):
+        stamps = (each.stamp for each in host.descriptions.values())
+        if any(has_followed_former_manager(records, node, each) for each in stamps):
+            for disk in _disks_in_use(records, node):
+                _put_unseen(records, disk)
+        if node in (found := records.generation["manager"]).witnesses:
+            records.update(found, witnesses=tuple(each for each in found.witnesses if each != node))
+    return context
 
 
 def with_last_commits(former: ClusterState, disk: DiskDescription) -> DiskDescription:

@@ -1,8 +1,9 @@
 """Looks up and ends the pair of the only manager and its standby manager."""
 
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.cluster.records import Severity
-from vastskyd.model.ids import NodeId
+from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.state.pair_report import CopyCondition, PairReport
 
 
@@ -27,6 +28,13 @@ def copy_condition(context: PlanningContext) -> CopyCondition:
     lacks_ca = bool(cluster.ca.ends_s) and not context.records.authority
     is_early = lacks_ca and condition is CopyCondition.SYNCHRONIZED
     return CopyCondition.COPYING if is_early else condition
+
+
+def awaits_readmission(context: PlanningContext, extent: ExtentId) -> bool:
+    """Returns whether the leg's disk is unseen in a pair. Its readmission attributes all of its
+    writes to the former manager, so a volume must not continue on that leg alone."""
+    disk = context.records.disk_of(extent) if context.records.pair else None
+    return disk is not None and disk.state is DiskState.UNSEEN
 
 
 def end_pair(context: PlanningContext, cause: str = "") -> None:

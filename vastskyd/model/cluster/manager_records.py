@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import ClassVar
 
-from vastskyd.model.ages import Terms
+from vastskyd.model.ages import TERMS_MAX, Terms
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.ids import ClusterId, DiskId, JobId, NodeId
 from vastskyd.model.record import PointInTime, SparseRecord
@@ -80,12 +80,30 @@ class KeptCa(SparseRecord):
 class Generation(SparseRecord):
     """The number of manager starts. It forms the upper half of each revision."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"terms": 6, "outdated_by": 6}
+    ADDED: ClassVar[Mapping[str, int]] = {
+        "terms": 6,
+        "outdated_by": 6,
+        "former_terms": 8,
+        "witnesses": 8,
+    }
 
     number: int
     terms: Terms = ()
     outdated_by: NodeId | None = None
     """A host that has seen later commits. No manager may lead with these records."""
+    former_terms: Terms = ()
+    """The commits before the standby manager took over."""
+    witnesses: tuple[NodeId, ...] = ()
+    """The hosts that had seen no other commits then. Until they learn of the takeover, they can
+    still follow the former manager."""
+
+    def terms_for(self, node: NodeId) -> Terms:
+        """Returns the commits that the host may have seen."""
+        return self.all_terms if node in self.witnesses else self.terms
+
+    @property
+    def all_terms(self) -> Terms:
+        return (*self.former_terms, *self.terms)[-TERMS_MAX:]
 
 
 class Access(SparseRecord):

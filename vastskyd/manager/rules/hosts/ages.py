@@ -26,13 +26,13 @@ def stamp_commit(records: Transaction) -> None:
         records.update(found, terms=ages.with_commit(found.terms))
 
 
-def lineage_of(records: ClusterState) -> Lineage | None:
+def lineage_of(records: ClusterState, host: NodeId) -> Lineage | None:
     found, cluster = records.generation.get("manager"), records.the_cluster()
     if found is None or not found.terms:
         return None
     disks = (d for node in cluster.managers or (cluster.manager,) for d in records.disks_of(node))
     return Lineage(
-        terms=found.terms,
+        terms=found.terms_for(host),
         stamp=ages.signed(found.terms[-1][1], cluster.sealing_key),
         witnessed=tuple((each.id, each.generation) for each in islice(disks, ages.WITNESSED_MAX)),
     )
@@ -60,6 +60,14 @@ def proves_rollback(records: ClusterState, node: NodeId, stamp: Stamp) -> bool:
         records.the_cluster().sealing_key
     )
     return is_true and ages.lacks(records.generation["manager"].terms, stamp.number)
+
+
+def has_followed_former_manager(records: ClusterState, node: NodeId, stamp: Stamp | None) -> bool:
+    """Returns whether a witness of a takeover has seen a commit from after it."""
+    found = records.generation.get("manager")
+    if found is None or stamp is None or ages.lacks(found.terms, stamp.number):
+        return False
+    return ages.lacks(found.terms_for(node), stamp.number)
 
 
 # --- disks ----------------------------------------------------------------------------------

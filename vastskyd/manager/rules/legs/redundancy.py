@@ -21,6 +21,7 @@ from vastskyd.manager.state.leg_status import (
     leg_statuses,
     needs_migration,
 )
+from vastskyd.manager.state.pairs import awaits_readmission
 from vastskyd.manager.state.space.leg_placement import place_replacement
 from vastskyd.manager.state.space.placement import FreeSpace, PlacedExtent
 from vastskyd.manager.state.work_history import DROPOUTS_MAX
@@ -117,6 +118,8 @@ def answering_legs(context: PlanningContext, reported: SegmentStatus) -> set[Ext
     for leg in reported.legs:
         node = context.node_of(leg.extent)
         if leg.condition is not LegCondition.ACTIVE or leg.away or node is None:
+            continue
+        if awaits_readmission(context, leg.extent):
             continue
         if context.has_answered(node) or context.ping_timed_out(node):
             found.add(leg.extent)

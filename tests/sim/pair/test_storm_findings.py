@@ -1,0 +1,63 @@
+"""Scripted forms of the faults that the pair's storm has found."""
+
+import asyncio
+
+from tests.sim.pair.site import paired
+from vastskyd.model.api import requests
+
+
+async def add_volume(site, name, head, without):
+    """Creates a volume that has a leg on s1, and none on the host `without`."""
+    for disk in [each for each in site.state().disks.values() if each.node != without]:
+        await site.answer(head, requests.SetDiskClass(disk=disk.id, disk_class="chosen"))
+    await site.ctl(
+        f"volume create {name} 16M --class chosen --standby n1 --standby n2 --attach {head}"
+    )
+    site.ledger.volumes += (name,)
+    await site.write_on(head, name)
+
+
+async def delete_second_volumes(site):
+    for name in [each.name for each in site.state().volumes.values() if each.split_from]:
+        await site.ctl(f"volume attach {name} {site.manager}")
+        assert await site.ledger.inspect(name, site.manager)
+        await site.ctl(f"volume detach {name}")
+        await site.ctl(f"volume delete {name}")
+
+
+async def await_readmission(site):
+    await site.until("all hosts are back", 120, site.is_synchronized)
+    await asyncio.sleep(30)
+    await delete_second_volumes(site)
+
+
+@paired(stores=1, unexpected=())
+async def test_a_witness_that_follows_the_former_manager_further_is_readmitted(site):
+    await add_volume(site, "c", "n1", without="n1")
+    site.world.freeze("n1")
+    await site.answer("n2", requests.TakeOver())
+    site.world.power_cut("n2")
+    site.world.thaw("n1")
+    await site.write_on("n1", "c")
+    await asyncio.sleep(10)
+    site.boot("n2")
+    await site.until("n2 leads", 30, lambda: site.leads("n2"))
+    await await_readmission(site)
+
+
+@paired(stores=1, unexpected=())
+async def test_a_volume_does_not_continue_on_an_unseen_disk_alone(site):
+    """s1 has missed the failover, and still exports its leg to the former head."""
+    await add_volume(site, "c", "n2", without="n2")
+    site.world.partition("n1")
+    await site.write_on("n1", "c")
+    site.world.power_cut("n1")
+    site.world.kill_daemon("s1", down_s=60)
+    await site.take_over("n2")
+    site.world.spawn(site.ledger.write("n2", "c", 5))
+    await asyncio.sleep(30)
+    site.world.power_cut("s1")
+    site.world.heal()
+    site.boot("n1")
+    site.boot("s1")
+    await await_readmission(site)
