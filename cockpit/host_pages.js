@@ -13,6 +13,7 @@ import { jobsCard } from "./job_list.js";
 import { hostState, roleList } from "./labels.js";
 import { loadText } from "./load.js";
 import { refusalOf } from "./refusals.js";
+import { copyText, fenceDevices } from "./standby_manager.js";
 import { store } from "./store.js";
 import { pageSortNote, sortedTable } from "./table.js";
 import { VOLUME_COLUMNS } from "./volume_list_page.js";
@@ -46,6 +47,11 @@ function stateDetails(node) {
     ].filter(Boolean);
 }
 
+const rolesCell = node => [
+    roleList(node.roles),
+    node.standby_copy && h("div", { class: "note" }, _("Standby manager."), " ", copyText(node.standby_copy)),
+];
+
 const capacity = node => node.capacity_bytes > 0 && size(node.capacity_bytes);
 
 const freeSpace = node => node.capacity_bytes > 0 && (node.state === "online" && !node.maintenance
@@ -73,7 +79,8 @@ export function viewList({ nodes, next }, options) {
             cell: node => h("div", null,
                 badge(hostState(node)), stateDetails(node).map(each => h("div", { class: "note" }, each))),
         },
-        { title: _("Roles"), sortBy: node => roleList(node.roles), cell: node => roleList(node.roles) },
+        { title: _("Roles"), sortBy: node => roleList(node.roles), cell: rolesCell },
+        nodes.some(fenceDevices) && { title: _("Fence devices"), cell: fenceDevices },
         nodes.some(node => node.rack) && { title: _("Rack"), sortBy: node => node.rack, cell: node => node.rack },
         { title: _("Attached"), numeric: true, sortBy: node => node.attached ?? 0, cell: node => number(node.attached ?? 0) },
         { title: _("Capacity"), numeric: true, sortBy: node => node.capacity_bytes ?? 0, cell: capacity },
@@ -140,6 +147,8 @@ function summaryCard(node) {
         properties(
             [_("State"), badge([state, kind])],
             [_("Roles"), roleList(node.roles)],
+            [_("Standby manager"), copyText(node.standby_copy)],
+            [_("Fence devices"), fenceDevices(node)],
             [_("Addresses"), node.addresses.join(", ")],
             [_("Version"), node.version],
             [_("Kernel"), node.kernel_fault],

@@ -17,6 +17,7 @@ import * as policies from "./policy_page.js";
 import { cancelSearch } from "./search.js";
 import * as settings from "./settings_page.js";
 import * as shares from "./share_pages.js";
+import { takeOverButton } from "./standby_manager.js";
 import { isStale, refresh, run, setLoader, store } from "./store.js";
 import { table } from "./table.js";
 import * as volumeList from "./volume_list_page.js";
@@ -124,7 +125,7 @@ function clusterError(error) {
     const isUnreachable = error.code === "Unreachable";
     return banner("bad", isUnreachable ? _("The manager is unreachable") : _("The page could not be loaded"),
         errorText(error), isUnreachable && h("p", null, _("Volumes stay attached.")),
-        h("p", { class: "actions" }, settings.supportBundleButton()));
+        h("p", { class: "actions" }, isUnreachable && takeOverButton(store.host), settings.supportBundleButton()));
 }
 
 const staleView = view => [

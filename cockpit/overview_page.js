@@ -172,11 +172,14 @@ const swatch = kind => h("span", { class: `swatch ${kind}` });
 
 const needsEveryManager = ({ managers, managers_down: down }) => down?.length > 0 && 2 * (down.length + 1) > managers.length;
 
-const blockingText = status => format(
-    status.nodes < 3
-        ? _("Writes block if $0, the only manager, fails. Three managers need three hosts; one of them can be a tiebreaker without disks.")
-        : _("Writes block if $0, the only manager, fails. Use three managers."),
-    status.blocking_manager);
+function blockingText({ blocking_manager, standby_manager, nodes }) {
+    if (standby_manager)
+        return format(_("If $0, the manager, crashes, writes block until you confirm a takeover on $1."), blocking_manager, standby_manager);
+    if (nodes >= 3)
+        return format(_("Writes block if $0, the only manager, fails. Use three managers."), blocking_manager);
+    const risk = _("Writes block if $0, the only manager, fails. Three managers need three hosts; one of them can be a tiebreaker without disks.");
+    return [format(risk, blocking_manager), " ", link(["settings"], {}, _("Without a third host, set a standby manager."))];
+}
 
 const clusterTolerance = status => toleranceText(status) && [
     status.blocking_manager

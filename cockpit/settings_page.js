@@ -7,6 +7,7 @@ import { ApiError, ROOT } from "./dbus.js";
 import { openDialog, withErrorReport } from "./dialog.js";
 import { h } from "./dom.js";
 import { format, number } from "./format.js";
+import * as standby from "./standby_manager.js";
 import { store } from "./store.js";
 import { table } from "./table.js";
 
@@ -73,6 +74,7 @@ export function view({ status }) {
             value: commaList((status.managers?.length ? status.managers : [status.manager]).map(hostLink)),
             change: status.nodes > 2 && withErrorReport(async () => setManagers((await api.nodes()).nodes)),
         },
+        ...(mayHaveStandby(status) ? [standbyRow(status)] : []),
         {
             title: _("Encryption between hosts"), help: _("Chosen when the cluster was created."),
             value: status.encryption !== "tls" ? _("None")
@@ -85,6 +87,17 @@ export function view({ status }) {
             h("p", { class: "note" }, _("The cluster's state, and this host's configuration, logs and devices, for a bug report."))),
     ];
 }
+
+const mayHaveStandby = status => "standby_manager" in status && status.nodes > 1 && !(status.managers?.length > 1);
+
+const standbyRow = status => ({
+    title: _("Standby manager"),
+    help: status.standby_manager
+        ? `${standby.copyText(status.standby_copy)} ${standby.takeoverText(status)}`
+        : _("For a cluster with two heads and no tiebreaker."),
+    value: status.standby_manager ? hostLink(status.standby_manager) : _("None"),
+    change: withErrorReport(() => standby.set(status)),
+});
 
 function change({ title, help, member, signature, choices, options }, current) {
     const valueOf = ({ chosen }) => choices.find(([value]) => String(value) === chosen)[0];
