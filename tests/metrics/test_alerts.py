@@ -23,6 +23,7 @@ from tests.sim.fixtures.legs import flip, scrub
 from tests.sim.fixtures.pools import spacious
 from tests.sim.fixtures.recovery import lose
 from tests.sim.fixtures.volumes import attached, legs_on
+from tests.sim.pair.site import PairSite
 from tests.sim.shapes import simulate
 from vastskyd.model.api import requests
 from vastskyd.model.api.problems import ProblemKind
@@ -37,6 +38,7 @@ from vastskyd.model.protocol.certificates import (
     Validity,
 )
 from vastskyd.model.units import GIB, MIB
+from vastskyd.simulator import loop
 from vastskyd.simulator.kernel.array import FakeArray
 from vastskyd.simulator.kernel.disks import FAILING
 from vastskyd.simulator.loop import EPOCH_S
@@ -119,6 +121,23 @@ def test_the_database_cannot_be_written() -> None:
         assert (labels["kind"], labels["severity"]) == ("database", "error")
 
     record(body)
+
+
+def test_a_standby_manager_without_a_copy() -> None:
+    async def main() -> None:
+        site, alert = PairSite(), "VastskyStandbyManagerOutdated"
+        await site.set_up(volumes=False)
+        scraper = Scraper(site)
+        with scraper.endpoint:
+            recording = Recording(site, scraper)
+            await recording.run(3)
+            site.world.power_cut("n2")
+            await recording.run(4)
+            await site.answer("n1", requests.MaintainNode(node=NodeId("n2")))
+            await recording.run(2)
+        recording.check({3: set(), 6.5: {alert, "VastskyNodeAway"}, 8.5: set()})
+
+    loop.run(main())
 
 
 def test_a_share_fills_up_and_is_grown() -> None:

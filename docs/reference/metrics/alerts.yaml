@@ -48,7 +48,18 @@ groups:
           severity: critical
         annotations:
           summary: Most hosts cannot reach the manager
-          description: Commands, failovers and rebuilds are blocked. Start the manager's host, or vastskyd on it.
+          description: Commands, failovers and rebuilds are blocked. Start the manager's host, or vastskyd on it, or let a standby manager take over.
+
+      - alert: VastskyStandbyManagerOutdated
+        expr: >-
+          max without (state) (vastsky_standby_manager_copy_state{state!="synchronized"})
+          unless on (job, node) vastsky_node_maintenance == 1
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: The standby manager {{ $labels.node }} has no current copy of the records
+          description: It cannot take over safely. Start it, or see `vastskyctl status`.
 
       - alert: VastskyDatabaseLost
         expr: vastsky_manager_recovery_mode == 1
