@@ -223,7 +223,8 @@ DRY_RUNS = [
     ["backup", "schedule", "data", "--every", "1d"], ["backup", "verify", "data"],
     ["backup", "restore", "data", "new"], ["backup", "delete", "data@1"],
     ["job", "cancel", "j1"], ["cluster", "set", "--copies-apart", "host"], ["cluster", "renew-ca"],
-    ["node", "replace", "store2"], ["cluster", "stop"],
+    ["node", "replace", "store2"], ["cluster", "stop"], ["cluster", "set", "--no-standby-manager"],
+    ["node", "set", "store2", "--no-fence"],
 ]  # fmt: skip
 
 

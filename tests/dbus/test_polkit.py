@@ -9,6 +9,7 @@ from dbus_next.aio.message_bus import MessageBus
 from dbus_next.constants import MessageFlag
 from dbus_next.message import Message
 from dbus_next.signature import Variant
+from msgspec import inspect
 from msgspec.structs import replace
 
 from tests.dbus.client_bus import ClientBus
@@ -16,6 +17,7 @@ from tests.dbus.fake_cluster import FakeCluster
 from tests.dbus.fake_polkit import FakePolkit
 from tests.dbus.policy_fixtures import ACTIONS, placeholders
 from tests.waiting import until
+from tools.docgen.record_docs import records_in
 from vastskyd.dbus import authorization
 from vastskyd.dbus.interfaces import INTERFACES, MANAGER, OF_KIND, method_for
 from vastskyd.dbus.object_paths import BUS_NAME, ROOT, Kind, ObjectRef
@@ -23,6 +25,7 @@ from vastskyd.dbus.polkit_actions import Action
 from vastskyd.dbus.server import DbusServer, serve
 from vastskyd.model.api import requests
 from vastskyd.model.api.classification import CLASSES
+from vastskyd.model.cluster.pairs import FenceDevice
 from vastskyd.model.ids import NodeId
 from vastskyd.model.record import Record
 
@@ -242,6 +245,23 @@ async def test_each_change_needs_its_polkit_action(
     polkit.answer = (True, False)
     assert (await ask(bus, path, member, signature, body)).error_name is None
     assert len(cluster.changes()) == 1
+
+
+async def test_polkit_cannot_grant_the_setting_of_fence_devices(
+    bus: MessageBus, polkit: FakePolkit, cluster: FakeCluster
+) -> None:
+    polkit.answer = (True, False)
+    device = FenceDevice(agent="fence_apc", options={"plug": "4"})
+    reply = await send(bus, requests.SetFenceDevices(node=NodeId("store2"), devices=(device,)))
+    assert (reply.error_name, "only root" in reply.body[0]) == (DENIED, True)
+    assert (polkit.asked, cluster.changes()) == ([], ())
+
+
+def test_no_answer_or_property_has_the_options_of_a_fence_device() -> None:
+    answers = {method.answer for each in INTERFACES for method in each.methods}
+    for record in answers | {each.record for each in INTERFACES}:
+        assert FenceDevice not in records_in(inspect.type_info(record)), record
+    assert FenceDevice in records_in(inspect.type_info(requests.SetFenceDevices))
 
 
 async def send(bus: MessageBus, request: Record) -> Message:

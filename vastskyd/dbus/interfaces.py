@@ -325,6 +325,7 @@ NODE = Interface(
         Property("Capacity", "capacity_bytes"),
         Property("Used", "used_bytes"),
         Property("Free", "free_bytes"),
+        Property("StandbyCopy", "standby_copy"),
         Property("FenceDevices", "fence_devices"),
     ),
 )  # fmt: skip

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 import msgspec
 
 from vastskyd.model.cluster.identity import Identity, ManagerHost
+from vastskyd.model.cluster.pairs import TAKE_OVER
 from vastskyd.model.cluster.records import Node, Role
 from vastskyd.model.disk_selection import FROM_DISKS
 from vastskyd.model.errors import ConflictError, UnreachableError
@@ -35,6 +36,7 @@ class Managers:
             each.node: each for each in identity.managers or (alone,)
         }
         self.here, self.leader = identity.node, identity.manager
+        self.standby = identity.standby_manager
         self.history = identity.history.number
         self._memory = memory
         self._generation = 0 if memory is None or not self.are_several else memory.read()
@@ -95,6 +97,12 @@ def connection_delay_s(identity: Identity, manager: NodeId) -> float:
 
 def _absence_hint(managers: Managers, cluster: ClusterId, *, is_planned: bool) -> str:
     names = ", ".join(managers.hosts)
+    if managers.standby not in ("", managers.here):
+        return (
+            f"check vastskyd on {names}; if that host is off, and {managers.standby} has not taken"
+            f" over, run {TAKE_OVER} on {managers.standby}; if this host was removed, run"
+            " `vastskyctl join TOKEN` here"
+        )
     hint = (
         f"check vastskyd on {names}; if this host was removed, or the managers were replaced or"
         f" renumbered, run `vastskyctl join TOKEN` here; if all managers of cluster {cluster} are"

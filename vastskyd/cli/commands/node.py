@@ -20,7 +20,7 @@ from vastskyd.cli.options import (
     option,
 )
 from vastskyd.cli.output.disk import short_name
-from vastskyd.cli.output.node import node_state
+from vastskyd.cli.output.node import fence_devices, node_state
 from vastskyd.cli.output.table import Column, print_table
 from vastskyd.cli.output.text import name_some, paint, print_properties, say
 from vastskyd.cli.output.volume import health
@@ -38,6 +38,7 @@ _COLUMNS = (
     Column("NODE"), Column("STATE"), Column("ROLES", spare=2), Column("RACK", spare=1),
     Column("ADDRESSES", least=16),
 )  # fmt: skip
+_PAIR_COLUMNS = (Column("STANDBY MANAGER"), Column("FENCE DEVICES", spare=3))
 _DISK_COLUMNS = (
     Column("DISK"), Column("SIZE", spare=2), Column("FREE", spare=1), Column("STATE"),
     Column("VOLUMES", least=16),
@@ -64,13 +65,15 @@ def list_(watch: bool) -> None:
 
 
 def _show(found: views.NodeList) -> None:
-    print_table(
-        _COLUMNS,
-        [
-            (each.id, node_state(each), ",".join(each.roles), each.rack, ",".join(each.addresses))
-            for each in found.nodes
-        ],
-    )
+    has_pair = any(each.standby_copy for each in found.nodes)
+    columns = (*_COLUMNS, *_PAIR_COLUMNS) if has_pair else _COLUMNS
+    print_table(columns, [_row(each)[: len(columns)] for each in found.nodes])
+
+
+def _row(view: views.NodeView) -> tuple[str, ...]:
+    roles, addresses = ",".join(view.roles), ",".join(view.addresses)
+    pair = paint(view.standby_copy), fence_devices(view)
+    return view.id, node_state(view), roles, view.rack, addresses, *pair
 
 
 @node.command()
@@ -116,6 +119,8 @@ def _show_one(
         ("State", node_state(view)),
         ("Maintenance", view.maintenance),
         ("Roles", ", ".join(view.roles)),
+        ("Standby manager", view.standby_copy and f"its copy is {paint(view.standby_copy)}"),
+        ("Fence devices", fence_devices(view)),
         ("Addresses", ", ".join(view.addresses)),
         ("Unreachable at", ", ".join(view.unreached)),
         ("Rack", view.rack),

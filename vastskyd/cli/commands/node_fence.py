@@ -9,6 +9,7 @@ from vastskyd.cli.completion import node_names
 from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.fence_options import read_device
 from vastskyd.cli.job_wait import change_now, show_progress
+from vastskyd.cli.notices import warn
 from vastskyd.cli.options import RequestOptions, json_option, not_empty, option, yes_option
 from vastskyd.cli.outcome import wants_json
 from vastskyd.cli.output.text import name_some, print_json, say, summarize
@@ -98,6 +99,7 @@ def fence(name: str, device: int | None, dry_run: bool, yes: bool) -> None:
         if not is_confirmed or (dry_run and not wants_json()):
             for line in _describe(client, test):
                 say(line, err=wants_json())
+        _warn_of_unhealthy_volumes(client, test.node)
         if not is_confirmed:
             click.confirm(f"Cut the power of {test.node}?", abort=True, err=wants_json())
         if not dry_run:
@@ -106,18 +108,24 @@ def fence(name: str, device: int | None, dry_run: bool, yes: bool) -> None:
         if wants_json():
             print_json(test, changed=True)
         elif dry_run:
-            summarize("dry run: the device answers; nothing was switched")
+            summarize("dry run: the device answers; nothing was changed")
         else:
             summarize(f"{test.agent} has switched {test.node} off, and is switching it on again")
             if test.took_over:
                 summarize(f"this host is the manager; {test.node} rejoins as its standby manager")
-            _print_next_step(client, test.node, "next, once `vastskyctl status` shows no rebuild")
+            _print_next_step(client, test.node, "next, once all volumes are healthy again")
 
 
 def _ask_visibly(client: Client, request: requests.FenceNode, text: str) -> views.FenceTest:
     with show_progress(text) as show:
         show(0)
         return client.ask(request, views.FenceTest)
+
+
+def _warn_of_unhealthy_volumes(client: Client, node: NodeId) -> None:
+    found = client.ask(requests.ListVolumes(unwell=True, brief=True), views.VolumeList).volumes
+    if names := name_some([each.name for each in found]):
+        warn(f"these volumes are not healthy, and may be unavailable while {node} is off: {names}")
 
 
 def _describe(client: Client, test: views.FenceTest) -> Iterator[str]:

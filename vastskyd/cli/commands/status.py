@@ -7,15 +7,17 @@ import click
 import msgspec
 from msgspec.structs import replace
 
-from vastskyd.cli.connect import ask_local, connect
+from vastskyd.cli.connect import Client, ask_local, connect
 from vastskyd.cli.options import option
 from vastskyd.cli.outcome import wants_json
+from vastskyd.cli.output.node import fence_devices
 from vastskyd.cli.output.table import Column, print_table
 from vastskyd.cli.output.text import cell, paint, print_json, print_list, print_properties, say
 from vastskyd.cli.output.volume import may_fail
 from vastskyd.cli.output.watch import print_answer, watch_options
 from vastskyd.model.api import requests, views
 from vastskyd.model.errors import UnreachableError, VastskyError
+from vastskyd.model.ids import NodeId
 from vastskyd.model.units import format_size
 
 CHECK_TIMEOUT_S = 30.0
@@ -71,7 +73,7 @@ def status(watch: bool, local: bool, check: bool, ignore: tuple[str, ...]) -> No
             return
         try:
             ask = partial(client.ask, requests.ShowStatus(), views.ClusterStatus)
-            print_answer(ask, lambda found: _show(found, ask_local(client)), watch=watch)
+            print_answer(ask, partial(_show, client), watch=watch)
         except UnreachableError:
             if not wants_json():
                 _show_local(ask_local(client))
@@ -111,12 +113,14 @@ def _selector(problem: views.Problem) -> str:
     return f"{problem.kind}:{problem.about}" if problem.about else problem.kind
 
 
-def _show(view: views.ClusterStatus, local: views.LocalView) -> None:
-    lacking = view.volumes_without_backup
+def _show(client: Client, view: views.ClusterStatus) -> None:
+    lacking, local = view.volumes_without_backup, ask_local(client)
     print_properties(
         ("Cluster", f"{view.name} ({view.cluster})"),
         ("Health", paint(view.health)),
         ("Manager", _managers(view)),
+        ("Standby", _standby(view)),
+        ("Fencing", _fencing(client, view)),
         ("Nodes", f"{view.nodes_online} of {view.nodes} online"),
         ("Disks", f"{view.disks_online} of {view.disks} online"),
         ("Volumes", _volumes(view)),
@@ -137,6 +141,20 @@ def _show(view: views.ClusterStatus, local: views.LocalView) -> None:
     )
     print_list("Problems", view.problems)
     print_list("Notes", view.notes)
+
+
+def _standby(view: views.ClusterStatus) -> str:
+    if not view.standby_manager:
+        return ""
+    how = "is automatic" if view.automatic_takeover else "needs a command"
+    return f"{view.standby_manager}; its copy is {paint(view.standby_copy)}; a takeover {how}"
+
+
+def _fencing(client: Client, view: views.ClusterStatus) -> str:
+    pair = (view.manager, view.standby_manager) if view.standby_manager else ()
+    found = (client.ask(requests.ListNodes(node=NodeId(each)), views.NodeList) for each in pair)
+    nodes = [node for each in found for node in each.nodes if node.fence_devices]
+    return "; ".join(f"{node.id}: {fence_devices(node)}" for node in nodes)
 
 
 def _data_path(view: views.ClusterStatus) -> str:
@@ -180,7 +198,8 @@ def _tolerance(view: views.ClusterStatus) -> str:
     if view.tolerated_failures and 0 < len(view.managers) < 2 * (len(view.managers_down) + 1):
         return f"no other manager may fail; {survived}"
     if view.blocking_manager:
-        return f"writes block if {view.blocking_manager} fails; {survived}"
+        until = ", until a takeover" if view.standby_manager else ""
+        return f"writes block if {view.blocking_manager} fails{until}; {survived}"
     return may_fail(view.tolerated_failures) + (others if view.tolerated_failures else "")
 
 
@@ -204,7 +223,7 @@ def _show_local(view: views.LocalView) -> None:
 def _describe(local: views.LocalView) -> str:
     if not local.node:
         return f"not in a cluster; vastskyd {local.version}"
-    roles = ", ".join(local.roles)
+    roles = ", ".join(["standby manager"] * (local.node == local.standby_manager) + [*local.roles])
     manager = "connected to" if local.connected else "not connected to"
     return f"{local.node}: {roles}; {manager} the manager; vastskyd {local.version}"
 

@@ -20,9 +20,10 @@ from vastskyd.model.record import Record
 _GAP = 2  # spaces between columns
 _NAMES_MAX = 10
 _COLOURS = {
-    "green": "ok online redundant in-sync done attached available passed serving",
+    "green": "ok online redundant in-sync done attached available passed serving synchronized",
     "yellow": "degraded rebuilding behind joining enrolling draining retiring creating fencing"
-    " attaching detaching unfenced running starting deleting warning unknown late unpruned",
+    " attaching detaching unfenced running starting deleting warning unknown late unpruned"
+    " copying outdated",
     "red": "critical unreachable failed failing stalled unavailable error damaged",
 }
 _COLOUR_OF = {word: colour for colour, words in _COLOURS.items() for word in words.split()}

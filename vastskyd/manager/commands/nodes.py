@@ -132,10 +132,12 @@ def remove_node(context: PlanningContext, request: RemoveNode) -> None:
             "choose three managers with `vastskyctl cluster set --manager NODE`, then repeat that"
             f" without {node.id}"
         )
+        move = with_enough_hosts(context, move)
+        if standby := context.records.the_cluster().standby_manager:
+            move = f"shut it down, so that {standby} takes over, and repeat the command there"
         raise ConflictError(
             f"{node.id} is the manager; it cannot be removed",
-            hint=f"{with_enough_hosts(context, move)}; or,"
-            f" to dissolve the cluster: {others}on {node.id} {leave_command()}",
+            hint=f"{move}; or, to dissolve the cluster: {others}on {node.id} {leave_command()}",
         )
     remove(context, node)
     note_departure(context, node.id)

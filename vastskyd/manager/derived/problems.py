@@ -290,7 +290,7 @@ def _only_cause(context: PlanningContext, volume: Volume) -> tuple[SubjectType, 
                     return None
             elif disk is None or lacks_rebuild_space(context, volume, segment):
                 return None
-            elif disk.state in SERVING:
+            elif disk.state in SERVING or _is_off_with_host(context, disk):
                 causes.add((SubjectType.NODE, disk.node))
             else:
                 causes.add((SubjectType.DISK, disk.id))
@@ -308,7 +308,8 @@ def _node_problem(
 def _of_node(context: PlanningContext, node: Node) -> Iterator[Problem]:
     problem = partial(_node_problem, context, node)
     node_status = context.node_status[node.id]
-    if node.unseen:
+    is_planned = _was_taken_over(node) and node.maintenance is not None
+    if node.unseen and not is_planned:
         yield problem(ProblemKind.NODE_UNSEEN, *_describe_unseen(context, node))
         return
     if both := context.duplicates.get(node.id):
@@ -331,9 +332,29 @@ def _of_node(context: PlanningContext, node: Node) -> Iterator[Problem]:
         yield from _of_report(context, node, node_status.report)
 
 
+def _was_taken_over(node: Node) -> bool:
+    """Returns whether the node is a former manager that has not rejoined since a takeover."""
+    return node.unseen and node.powered_off
+
+
+def _is_off_with_host(context: PlanningContext, disk: Disk) -> bool:
+    """Returns whether the disk is unseen only because its host is, after a takeover."""
+    node = context.records.nodes.get(disk.node)
+    return disk.state is DiskState.UNSEEN and node is not None and _was_taken_over(node)
+
+
+def _unseen_since(context: PlanningContext, node: Node) -> str:
+    cluster = context.records.the_cluster()
+    if _was_taken_over(node):
+        return f"has not rejoined since {cluster.manager} took over from it"
+    if cluster.standby_manager:
+        return "was offline during a takeover or a recovery"
+    return "was offline when the manager's database was rebuilt"
+
+
 def _describe_unseen(context: PlanningContext, node: Node) -> tuple[str, str]:
     caution = stale_head_caution(context, node.id)
-    message = f" was offline when the manager's database was rebuilt{caution}"
+    message = f" {_unseen_since(context, node)}{caution}"
     remove = f"if it is lost permanently: `vastskyctl node remove {node.id}`"
     if node.is_expected:
         return message, (
@@ -438,6 +459,8 @@ def reporter(what: SubjectType, subject: str, name: str, prefix: str = "") -> Re
 
 def _of_disk(context: PlanningContext, disk: Disk) -> Iterator[Problem]:
     problem = reporter(SubjectType.DISK, disk.id, name := disk_name(disk), f"disk {name}")
+    if _is_off_with_host(context, disk):
+        return
     if disk.state in _LOST_DISK_KINDS:
         found = problem(_LOST_DISK_KINDS[disk.state], f" is {disk.state}: {disk.reason}")
         is_gone = disk.state is DiskState.UNSEEN and context.node_status[disk.node].online

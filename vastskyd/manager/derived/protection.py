@@ -22,6 +22,7 @@ from vastskyd.manager.state.first_reports import awaited_hosts, first_report_lef
 from vastskyd.manager.state.services import lists_own_head
 from vastskyd.manager.state.space.racks import count_racks
 from vastskyd.manager.state.space.shortage import join_names
+from vastskyd.model.cluster.pairs import TAKE_OVER
 from vastskyd.model.cluster.records import Node, Role, Volume
 from vastskyd.model.ids import ANY_HEAD, NodeId
 from vastskyd.model.times import format_duration
@@ -62,6 +63,8 @@ def indispensable_for(context: PlanningContext, node: Node) -> list[str]:
 def blocking_manager(context: PlanningContext) -> str:
     """Returns the only manager if it has legs that a head cannot drop without a manager."""
     cluster = context.records.the_cluster()
+    if context.records.the_pair().is_fenced:
+        return ""
     node = context.records.nodes[cluster.manager]
     legs = () if cluster.managers else islice(legs_of(context, node), _EXAMINED_MAX)
     blocks = any(v.copies > 1 and needs_manager(context, node, v, s) for v, s, _ in legs)
@@ -80,18 +83,14 @@ def log_notes(context: PlanningContext) -> Iterator[str]:
 
 
 def manager_notes(context: PlanningContext, blocking: str) -> Iterator[str]:
-    cluster, choose = context.records.the_cluster(), "`vastskyctl cluster set --manager NODE`"
+    cluster = context.records.the_cluster()
     hosts = candidates(context) if cluster.auto_managers and not cluster.new_managers else []
     reports = {node.id: context.node_status[node.id].report for node in hosts}
     lacking = [node for node, report in reports.items() if report and not report.can_manage]
-    if blocking:
-        risk = f"{blocking} is the only manager and stores legs, so its failure blocks writes"
-        if cluster.new_managers or cluster.managers_error:
-            yield risk
-        elif cluster.auto_managers and (step := more_hosts_step(context)):
-            yield f"{risk}; for three managers, {step}"
-        else:
-            yield with_enough_hosts(context, f"{risk}; choose three managers: {choose}")
+    if cluster.standby_manager:
+        yield from _takeover_notes(context)
+    else:
+        yield from _only_manager_notes(context, blocking)
     if lacking and not cluster.managers and len(hosts) >= AUTO_MANAGERS:
         yield f"for three managers, install etcd (Debian: etcd-server) on {join_names(lacking)}"
     delays_s = {node: status.member_delay_s for node, status in context.node_status.items()}
@@ -103,6 +102,52 @@ def manager_notes(context: PlanningContext, blocking: str) -> Iterator[str]:
         )
     if (risk := _majority_rack(context, cluster.managers)) and not managers_in_one_rack(context):
         yield f"{risk}; avoiding that takes heads with etcd in more racks"
+
+
+def _only_manager_notes(context: PlanningContext, blocking: str) -> Iterator[str]:
+    """A cluster of two heads learns of the risk before it has volumes."""
+    cluster, standby = context.records.the_cluster(), _possible_standby(context)
+    if blocking:
+        risk = f"{blocking} is the only manager and stores legs, so its failure blocks writes"
+    elif standby and cluster.auto_managers:
+        risk = f"{cluster.manager} is the only manager, so its failure can block all writes"
+    else:
+        return
+    if cluster.new_managers or cluster.managers_error:
+        yield risk
+    elif standby:
+        command = f"`vastskyctl cluster set --standby-manager {standby}`"
+        yield f"{risk}; {_three_managers(context)}; or, without a third host, run {command}"
+    else:
+        yield f"{risk}; {_three_managers(context)}"
+
+
+def _possible_standby(context: PlanningContext) -> str:
+    """Returns the other head of a cluster with two hosts, if it is online."""
+    cluster, nodes = context.records.the_cluster(), context.records.nodes
+    if cluster.managers or len(nodes) != 2:
+        return ""
+    other = next(each for each in nodes.values() if each.id != cluster.manager)
+    return other.id if Role.HEAD in other.roles and context.node_status[other.id].online else ""
+
+
+def _three_managers(context: PlanningContext) -> str:
+    if context.records.the_cluster().auto_managers and (step := more_hosts_step(context)):
+        return f"for three managers, {step}"
+    choose = "choose three managers: `vastskyctl cluster set --manager NODE`"
+    return with_enough_hosts(context, choose)
+
+
+def _takeover_notes(context: PlanningContext) -> Iterator[str]:
+    """An absent standby manager is a problem of its own."""
+    cluster = context.records.the_cluster()
+    standby = cluster.standby_manager
+    if context.node_status[standby].online and not context.records.the_pair().is_fenced:
+        yield (
+            f"a crash of the manager {cluster.manager} needs {TAKE_OVER} on {standby}. Three"
+            f" managers or fence devices avoid that: {_three_managers(context)}; or run `vastskyctl"
+            " node set NODE --fence AGENT --fence-options-file FILE` for both hosts"
+        )
 
 
 def failed_manager_change(context: PlanningContext) -> tuple[str, str] | None:

@@ -243,6 +243,7 @@ def _node_state(context: PlanningContext, node: Node) -> str:
 def _node_view(context: PlanningContext, node: Node, attached: int) -> NodeView:
     node_status = context.node_status[node.id]
     space = space_of(context, node.id)
+    is_standby = node.id == context.records.the_cluster().standby_manager
     return NodeView(
         id=node.id,
         roles=node.roles,
@@ -276,6 +277,7 @@ def _node_view(context: PlanningContext, node: Node, attached: int) -> NodeView:
             FenceDeviceView(agent=each.device.agent, tested=each.tested)
             for each in context.records.the_pair().fences_of(node.id)
         ),
+        standby_copy=copy_condition(context).value if is_standby else "",
     )
 
 

@@ -623,8 +623,12 @@ class ProblemKind(StrEnum):
         "node-unseen",
         Severity.WARNING,
         Remedy.RECOVERY,
-        "A node was absent when the database was rebuilt.",
-        phrases=("was offline when the manager's database was rebuilt",),
+        "A node was absent when the database was rebuilt, or when a standby manager took over.",
+        phrases=(
+            "was offline when the manager's database was rebuilt",
+            "has not rejoined since … took over",
+            "was offline during a takeover",
+        ),
     )
     DISK_UNSEEN = Row(
         "disk-unseen",

@@ -12,7 +12,7 @@ from click.core import ParameterSource
 from vastskyd.cli.aliases import group
 from vastskyd.cli.commands.cluster.backup import backup, restore
 from vastskyd.cli.commands.cluster.key import key
-from vastskyd.cli.commands.cluster.pair import set_standby_manager, take_over
+from vastskyd.cli.commands.cluster.pair import advise_two_hosts, set_standby_manager, take_over
 from vastskyd.cli.commands.cluster.recover import recover
 from vastskyd.cli.completion import head_names, node_names
 from vastskyd.cli.connect import Client, ask_local, connect
@@ -378,7 +378,10 @@ def join(token: str, roles: tuple[Role, ...], **fields: Any) -> None:
     with connect() as client:
         status = partial(client.ask, requests.ShowStatus(brief=True), views.ClusterStatus)
         _skip_member(client, lambda _: status().cluster == parse_token(request.token).cluster)
-        _report(client.ask(request, views.Initialised), dry_run=request.dry_run)
+        host = client.ask(request, views.Initialised)
+        _report(host, dry_run=request.dry_run)
+        if not request.dry_run:
+            advise_two_hosts(client, host)
 
 
 def _skip_member(client: Client, is_wanted: Callable[[views.LocalView], bool]) -> None:

@@ -1,23 +1,41 @@
 """Defines `vastskyctl cluster take-over`, and sets the standby manager."""
 
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import suppress
 
 import click
 
-from vastskyd.cli.connect import Client, connect
+from vastskyd.cli import notices
+from vastskyd.cli.connect import Client, ask_local, connect
 from vastskyd.cli.job_wait import print_accepted, show_progress
 from vastskyd.cli.options import RequestOptions, json_option, option, yes_option
 from vastskyd.cli.outcome import outcome, wants_json
 from vastskyd.cli.output.text import format_time, name_some, print_json, say, summarize
 from vastskyd.model.api import requests, views
 from vastskyd.model.api.problems import ProblemKind
-from vastskyd.model.errors import BusyError, ConflictError, UnreachableError
+from vastskyd.model.cluster.records import Role
+from vastskyd.model.errors import BusyError, ConflictError, UnreachableError, VastskyError
 from vastskyd.model.state.pair_report import CopyCondition
 
 COPY_WITHIN_S = 120.0
 _POLL_S = 0.5
+
+
+def advise_two_hosts(client: Client, host: views.Initialised) -> None:
+    """Tells a person who has joined the second host what the cluster cannot survive."""
+    if wants_json() or not notices.is_attended() or Role.MANAGER in host.roles:
+        return
+    with suppress(VastskyError):  # the join itself has succeeded
+        if not ask_local(client).connected:
+            return
+        status = client.ask(requests.ShowStatus(brief=True), views.ClusterStatus)
+        if status.nodes == 2 and status.node_states and not status.standby_manager:
+            notices.note(
+                f"note: with two hosts, a crash of the manager {status.manager} blocks writes on"
+                " both. Join a third host, at least as a tiebreaker without disks; or else run"
+                f" `vastskyctl cluster set --standby-manager {host.node}`"
+            )
 
 
 def set_standby_manager(client: Client, node: str, options: RequestOptions) -> None:
@@ -130,7 +148,8 @@ def _describe(plan: views.Takeover) -> Iterator[str]:
     if plan.last_answer_s:
         yield f"{other} last answered at {format_time(plan.last_answer_s)}."
     if plan.risks:
-        yield from _listed("Risks of a forced takeover", plan.risks)
+        yield "Risks of a forced takeover:"
+        yield from (f"  {risk}" for risk in plan.risks)
         if volumes:
             yield f"{other} may have writes to {volumes} that this host lacks."
     else:
@@ -143,7 +162,3 @@ def _describe(plan: views.Takeover) -> Iterator[str]:
         yield f"Unavailable for lack of an in-sync copy: {name_some(plan.unavailable)}."
     if plan.needs_recovery:
         yield "This host's records are outdated, so `vastskyctl cluster recover` must follow."
-
-
-def _listed(title: str, lines: Sequence[str]) -> list[str]:
-    return [f"{title}:", *(f"  {line}" for line in lines)]

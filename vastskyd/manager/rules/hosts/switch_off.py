@@ -33,6 +33,7 @@ from vastskyd.manager.state.first_reports import awaited_hosts
 from vastskyd.manager.state.kept_legs import last_copy_note
 from vastskyd.manager.state.leg_status import is_attached, leg_statuses, reachable
 from vastskyd.manager.state.lost_legs import lost_legs_hint
+from vastskyd.manager.state.pairs import copy_condition
 from vastskyd.manager.state.space.geometry import count_domains
 from vastskyd.manager.state.space.reserve import evacuation_shortage
 from vastskyd.manager.state.space.shortage import list_names
@@ -41,6 +42,7 @@ from vastskyd.manager.state.waits import Lack, Obstacle, Outage, Waiting, joined
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.maintenance import Maintenance
+from vastskyd.model.cluster.pairs import TAKE_OVER
 from vastskyd.model.cluster.records import (
     Leg,
     LegState,
@@ -50,6 +52,7 @@ from vastskyd.model.cluster.records import (
 )
 from vastskyd.model.cluster.transitions import HEAD_HAS_VOLUME
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
+from vastskyd.model.state.pair_report import CopyCondition
 from vastskyd.model.state.quorum import spare_legs, write_quorum
 from vastskyd.model.state.reported_state import LegCondition
 from vastskyd.model.times import format_duration
@@ -410,8 +413,21 @@ def _consequences(context: PlanningContext, node: Node, plan: Maintenance) -> It
     yield from _rebuild_cost(context, node)
     if plan.empty:
         yield from (f"Disk {note}" for note in _last_copies(context, node))
+    yield from _effects_on_managers(context, node, lost)
+
+
+def _effects_on_managers(context: PlanningContext, node: Node, lost: set[str]) -> Iterator[str]:
     cluster = context.records.the_cluster()
-    if not cluster.managers and cluster.manager == node.id:
+    standby = cluster.standby_manager
+    if node.id == standby:
+        yield f"It is the standby manager: while it is off, no host can replace {cluster.manager}"
+        return
+    if standby and node.id == cluster.manager:
+        if copy_condition(context) is CopyCondition.SYNCHRONIZED:
+            yield _hand_over_note(context, standby)
+            return
+        cause = f"It is the manager, and {standby} lacks a current copy of its records"
+    elif not cluster.managers and cluster.manager == node.id:
         cause = "It is the only manager"
     elif _missing_managers(context, node):
         cause = "Without it the managers have no majority"
@@ -422,6 +438,13 @@ def _consequences(context: PlanningContext, node: Node, plan: Maintenance) -> It
     if blocked:  # during a shutdown, it can still tell the heads to drop its legs
         effects += f", and writes to {list_names(blocked)} block unless it is shut down cleanly"
     yield f"{cause}: while it is off, {effects}"
+
+
+def _hand_over_note(context: PlanningContext, standby: NodeId) -> str:
+    note = f"It is the manager: when it is shut down cleanly, {standby} takes over"
+    if context.records.the_pair().is_fenced:
+        return f"{note}; if you cut its power instead, {standby} switches it on again"
+    return f"{note}; if you cut its power instead, run {TAKE_OVER} there"
 
 
 def _rebuild_cost(context: PlanningContext, node: Node) -> Iterator[str]:

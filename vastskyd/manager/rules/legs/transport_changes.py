@@ -60,11 +60,12 @@ def paused_change_notes(context: PlanningContext) -> tuple[str, ...]:
     names = sorted(each.name for each in volumes if each.attachment and _late_legs(context, each))
     if not names:
         return ()
+    cluster = context.records.the_cluster()
     note = (
         f"the transport change of volume {list_names(names, 1)} is paused while the only manager,"
-        f" {context.records.the_cluster().manager}, is in maintenance"
+        f" {cluster.manager}, is in maintenance"
     )
-    return (note,)
+    return (f"{note} and has not handed over" if cluster.standby_manager else note,)
 
 
 def is_switching(context: PlanningContext, volume: Volume) -> bool:

@@ -31,6 +31,7 @@ class NodeView(Record):
         "unsupported": 3,
         "allowed_mount_points": 8,
         "fence_devices": 8,
+        "standby_copy": 8,
     }
 
     id: NodeId
@@ -83,6 +84,9 @@ class NodeView(Record):
     `serve.mount_points`."""
     fence_devices: tuple[FenceDeviceView, ...] = ()
     """The devices that switch the node's power, in the order in which they are tried."""
+    standby_copy: str = ""
+    """If the node is the standby manager, the state of its copy of the records: `synchronized`,
+    `copying` or `outdated`; otherwise empty."""
 
 
 class SmartView(Record):
