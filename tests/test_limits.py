@@ -20,6 +20,9 @@ from vastskyd.manager.commands.serving import INITIATORS_MAX
 from vastskyd.manager.features.backups.commands import TARGETS_MAX
 from vastskyd.manager.features.objects import creation as store_creation
 from vastskyd.manager.features.policies import POLICIES_MAX
+from vastskyd.manager.leadership.pair.fencer import QUERY_INTERVAL_S
+from vastskyd.manager.leadership.pair.record_copy import COPY_MAX_BYTES
+from vastskyd.manager.leadership.pair.standby_manager import FENCE_DELAY_S
 from vastskyd.manager.restart_monitor import RESTART_S
 from vastskyd.manager.rules.legs import balance
 from vastskyd.manager.state.cluster_state import EVENTS_MAX, JOBS_MAX
@@ -30,7 +33,7 @@ from vastskyd.manager.state.space.capacity import GUEST_DISK_MIN_BYTES, VOLUME_M
 from vastskyd.manager.state.space.placement import POOL_SEGMENTS_MAX, SEGMENTS_MAX
 from vastskyd.model.api.paging import NESTED_MAX
 from vastskyd.model.api.requests import PAGE_MAX
-from vastskyd.model.cluster import network, uses
+from vastskyd.model.cluster import network, pairs, uses
 from vastskyd.model.cluster.labels import LABELS_LENGTH_MAX, LABELS_MAX
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.maintenance import SHUTDOWN_S
@@ -47,6 +50,7 @@ from vastskyd.model.cluster.volume_settings import VolumeSettings
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.ondisk.disk_metadata import AREA_START_BYTES, EXTENTS_MAX
 from vastskyd.model.protocol.certificates import DAY_S, NODE_LIFE_S
+from vastskyd.model.protocol.pair_requests import HOLD_S, PATIENCE_S, WINDOW_S
 from vastskyd.model.record import Record
 from vastskyd.model.segment_layout import extent_length
 from vastskyd.model.state.desired_state import (
@@ -102,6 +106,11 @@ EXPECTED = {
     "legs per head and storage host": f"{qmp_commands._CONNECTIONS_MAX:,}",
     "nodes": f"{WireLimits().sessions:,}",
     "managers": "1, 3 or 5",
+    "fence devices per host": str(pairs.DEVICES_MAX),
+    "records that a standby manager copies": format_size(COPY_MAX_BYTES),
+    "the manager waits for a silent standby manager": format_duration(PATIENCE_S),
+    "a standby manager fences a silent manager": format_duration(FENCE_DELAY_S),
+    "fence devices are queried": format_duration(QUERY_INTERVAL_S),
     "snapshots per volume": str(SNAPSHOTS_MAX),
     "clones in progress per volume": str(CLONES_MAX),
     "data networks": str(ADDRESSES_MAX),
@@ -196,6 +205,10 @@ def test_numbers_in_the_notes_match_the_code() -> None:
     journal = said["journal of a segment with parity"][1]
     assert f"at least {format_size(journal_length(0))}" in journal
     assert f"{journal_copies(1)} replicas with `raid5`, {journal_copies(2)} with" in journal
+    options = f"{pairs.OPTIONS_MAX} options of {pairs.OPTION_LENGTH_MAX:,} characters"
+    assert options in said["fence devices per host"][1]
+    assert f"for {HOLD_S:g} s" in said["the manager waits for a silent standby manager"][1]
+    assert f"within {WINDOW_S:g} s" in said["a standby manager fences a silent manager"][1]
     days = int(join._VALID_MAX_S / DAY_S)
     assert f"{days} d at most" in said["join token lifetime"][1]
     (valid,) = (param for param in token.params if param.name == "valid_s")

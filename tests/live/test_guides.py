@@ -119,9 +119,9 @@ def pattern_of(line: str) -> str:
 
 
 # These need two clusters, or commands on particular hosts. tests/backups/test_takeover.py,
-# tests/sim/test_*_guide.py, tests/node/test_reinstallation.py and the guest tests
+# tests/sim/test_*_guide.py, tests/node/test_reinstallation.py, test_pair.py and the guest tests
 # test_recipe_*_lab.py run them.
-ELSEWHERE = ("second-site", "recovery", "troubleshooting", "applications")
+ELSEWHERE = ("second-site", "recovery", "troubleshooting", "applications", "two-hosts")
 PAGES = [p for p in sorted(DOCS.glob("guide/*.md")) if examples(p) and p.stem not in ELSEWHERE]
 
 
