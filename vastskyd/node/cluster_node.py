@@ -37,6 +37,7 @@ from vastskyd.model.protocol.host_inventory import HostInventory
 from vastskyd.model.record import Record
 from vastskyd.model.state.desired_state import NodeDesiredState
 from vastskyd.node.agent import NodeAgent
+from vastskyd.node.former_records import FormerRecords
 from vastskyd.node.joining.history_exchange import HistoryExchange
 from vastskyd.node.manager_client import NO_MANAGER, ManagerClient
 from vastskyd.node.managers import ControlRoutes, Managers, with_managers
@@ -143,6 +144,7 @@ class ClusterNode:
         self.managers = Managers(identity, ports.generation)
         self._manager_client = ManagerClient(self._peers, self.managers, ports.clock)
         self.pair = self._make_pair(ports)
+        self._former = None if ports.pair is None else FormerRecords(identity, ports.pair.files)
         self.manager = self._make_manager(ports, policy)
         self._histories = HistoryExchange(
             identity, self.managers, self.manager, self._peers, ports.clock, self._change_identity
@@ -340,6 +342,8 @@ class ClusterNode:
         """A new identity restarts the services, and the manager then sends the state again."""
         if self._has_left_history:
             return False
+        if self._former is not None:
+            self._former.note_desired_state()
         history = latest(self.identity.history, desired.history or self.identity.history)
         managed = with_managers(self.identity, leader, desired.managers)
         changed = managed = msgspec.structs.replace(
@@ -514,13 +518,15 @@ class ClusterNode:
 
     async def _route_to_pair(self, peer: NodeId, request: Record) -> Record:
         me = self.identity
-        if not (isinstance(request, pair_requests.CheckManager) and peer == me.standby_manager):
+        is_of_pair = peer in (me.manager, me.standby_manager)
+        if not (isinstance(request, pair_requests.CheckManager) and is_of_pair):
             return await self.in_pair().route(peer, request)
         is_silent = await self._peers.is_silent(me.manager_addresses, me.manager_port, _WITNESS_S)
         return pair_requests.ManagerChecked(
             history=me.history.number,
             is_silent=is_silent,
             knows_later=await self._knows_later(request.terms),
+            is_in_pair=me.is_in_pair,
         )
 
     async def _route_to_member(self, peer: NodeId, request: _MemberRequest) -> Record:
@@ -556,8 +562,8 @@ class ClusterNode:
         if isinstance(request, peer_requests.ReadSuperblocks):
             return await self._storage.superblocks(request)
         description = self._storage.description(request.disk)
-        if self.pair is not None:
-            description = self.pair.with_last_commits(description)
+        if self._former is not None:
+            description = self._former.complete(description)
         return peer_requests.DiskDescribed(description=description)
 
     def _session_changed(self, node: NodeId, up: bool) -> None:

@@ -141,6 +141,8 @@ class Host:
             await delay_stop(departure.finish())
             if departure.begun.is_set():  # unless the shutdown was cancelled
                 await shorten_timeouts(self._calls)
+        elif self._member is not None and self._member.pair is not None:
+            await self._member.pair.prepare_stop()
 
     async def _run_services(self) -> None:
         if self._identity is None and (token := self._credentials.join_token()):

@@ -54,7 +54,9 @@ class ManagerStorage:
         )
         self._file = SqliteDatabaseFile(bootstrap.database(config))
         write_ca = partial(write_files, bootstrap.ca_directory(config))
-        self._pair_files = LocalPairFiles(config.state_path, config.runtime_path, write_ca)
+        self._pair_files = LocalPairFiles(
+            config.state_path, config.runtime_path, self._file, write_ca
+        )
         agents = FenceAgentUnits(config.runtime_path, identity.node)
         self.pair = PairPorts(self._pair_files, self._file, agents)
         self.database: SqliteDatabaseFile | None = None
@@ -68,8 +70,19 @@ class ManagerStorage:
                 clock,
                 partial(bootstrap.issuer, config, clock, may_lack=bool(identity.managers)),
             )
-        elif not identity.is_in_pair:  # a standby's database shows what it has written alone
-            _archive_database(config, clock)
+        else:
+            self._put_database_away(identity, clock)
+
+    def _put_database_away(self, identity: Identity, clock: Clock) -> None:
+        """A former manager that gets the role again must not lead with its outdated database. That
+        of a pair shows what its host has written alone."""
+        try:
+            if identity.is_in_pair or self._pair_files.lead() is not None:
+                self._pair_files.retire_database()
+            else:
+                self._file.archive(clock.now_s())
+        except VastskyError as error:
+            log.warning("cannot archive the former manager's database: %s", error.message)
 
     async def run(self, certificates_changed: asyncio.Event) -> None:
         """Maintains this host's etcd member, or stops a leftover one. Runs until cancelled."""
@@ -88,14 +101,6 @@ class ManagerStorage:
         self._pair_files.close()
         if self.shared is not None:
             self.shared.close()
-
-
-def _archive_database(config: Config, clock: Clock) -> None:
-    """A former manager that gets the role again must not lead with its outdated database."""
-    try:
-        SqliteDatabaseFile(bootstrap.database(config)).archive(clock.now_s())
-    except VastskyError as error:
-        log.warning("cannot archive the former manager's database: %s", error.message)
 
 
 def delete_unneeded_secrets(identity: Identity, config: Config, keeper: NodeId | None) -> None:

@@ -7,13 +7,11 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from vastskyd.manager import old_records
 from vastskyd.manager.leadership.pair.active_manager import ActiveManager
 from vastskyd.manager.leadership.pair.fencer import QUERY_INTERVAL_S, QUERY_S, Fencer
 from vastskyd.manager.leadership.pair.replicated_database import ReplicatedDatabase
 from vastskyd.manager.leadership.pair.replication import Replication
 from vastskyd.manager.leadership.pair.standby_manager import StandbyManager
-from vastskyd.manager.rebuild.takeover import with_last_commits
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.model.ages import Terms
 from vastskyd.model.api import requests, views
@@ -21,7 +19,6 @@ from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.cluster.pairs import FenceDevice
 from vastskyd.model.errors import DeniedError, InvalidError, UnreachableError, VastskyError
 from vastskyd.model.ids import NodeId
-from vastskyd.model.ondisk.disk_metadata import DiskDescription
 from vastskyd.model.protocol import pair_requests
 from vastskyd.model.protocol.pair_requests import POLL_S
 from vastskyd.model.record import Record
@@ -193,9 +190,7 @@ class PairRole:
         """Lets the other host continue, at the end of this one's shutdown."""
         await self._side.leave()
 
-    def with_last_commits(self, disk: DiskDescription) -> DiskDescription:
-        """Completes a disk's metadata from the database with which this standby has last led."""
-        if self.standby is None:
-            return disk
-        former = old_records.salvaged(self._ports.database, self._identity.cluster)
-        return disk if former is None or not former.cluster else with_last_commits(former, disk)
+    async def prepare_stop(self) -> None:
+        """Keeps the manager from waiting for this host, whose vastskyd stops."""
+        if self.standby is not None:
+            await self.standby.disarm()

@@ -76,7 +76,16 @@ class PairFiles(Protocol):
         """Writes the CA's files where a manager expects them."""
 
     def discard(self) -> None:
-        """Deletes everything that a host outside a pair does not need. Never fails."""
+        """Deletes the lead, the copy and the note. Never fails."""
+
+    def retire_database(self) -> None:
+        """Makes the manager's database, if there is one, the former one. Nothing leads with it."""
+
+    def former_rows(self) -> Iterator[tuple[str, str, bytes]]:
+        """Yields the records of the former database, if there is one."""
+
+    def discard_former(self) -> None:
+        """Deletes the former database. Never fails."""
 
 
 class FenceAgents(Protocol):
@@ -99,7 +108,7 @@ class FenceAgents(Protocol):
 
 
 class PairPorts(msgspec.Struct, frozen=True):
-    """A standby's `database` is the one with which it has last led, until it takes over."""
+    """A standby's `database` does not exist until it takes over."""
 
     files: PairFiles
     database: DatabaseFile

@@ -149,7 +149,7 @@ class DaemonCluster:
         """The manager's store, or the replicated store of several managers."""
         stores, shared = self.world.stores, self.world.shared
         if self.identities.get(self.manager) and self.identities[self.manager].is_in_pair:
-            return stores[self.manager]  # a standby keeps the database with which it has led
+            return stores[self.manager]  # the other host may not know of the takeover yet
         if local := next((store for store in stores.values() if store.records), None):
             return local
         return shared.records if shared.votes or len(self.managers) > 1 else stores[self.manager]
@@ -168,6 +168,8 @@ class DaemonCluster:
         """Builds a host's daemon, as node.daemon does."""
         identity = self.identities.get(ports.node) or self._identity(ports)
         manages = Role.MANAGER in identity.roles
+        if identity.is_in_pair and not manages:  # a takeover may have been interrupted
+            ports.pair_files.retire_database()
         node_ports = Ports(
             kernel=ports.kernel,
             exports=ports.exports,
@@ -204,8 +206,14 @@ class DaemonCluster:
                 self.manager = identity.node
         else:  # as ManagerStorage does
             self.world.shared.stop(identity.node)
-            if self.world.stores[identity.node].records and not identity.is_in_pair:
-                self.world.stores[identity.node].archive()
+            store, pair_disk = (
+                self.world.stores[identity.node],
+                self.world.pair_disks[identity.node],
+            )
+            if identity.is_in_pair or pair_disk.lead is not None:
+                pair_disk.retire(store)
+            elif store.records:
+                store.archive()
         self.world.spawn(self._restart(identity.node))
 
     def _has_latest_history(self, identity: Identity) -> bool:

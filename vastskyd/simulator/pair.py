@@ -27,8 +27,15 @@ class PairDisk:
     lead: Lead | None = None
     state: CopyState | None = None
     copy: MemoryStore = field(default_factory=MemoryStore)
+    former: MemoryStore = field(default_factory=MemoryStore)
     notes: dict[str, CopyNote] = field(default_factory=dict)
     store_s: Callable[[], float] = lambda: 0.005
+
+    def retire(self, database: MemoryStore) -> None:
+        if database.records:
+            self.former = MemoryStore(database.load())
+            database.lose()
+            database.damage = ""
 
 
 @dataclass(eq=False)
@@ -36,6 +43,7 @@ class FakePairFiles:
     """Implements ports.pair.PairFiles for one daemon."""
 
     disk: PairDisk
+    database: MemoryStore
     door: Door
     boot_id: str
     is_full: Callable[[], bool]
@@ -89,6 +97,15 @@ class FakePairFiles:
     def discard(self) -> None:
         self.disk.lead = self.disk.state = None
         self.disk.copy, self.disk.notes = MemoryStore(), {}
+
+    def retire_database(self) -> None:
+        self.disk.retire(self.database)
+
+    def former_rows(self) -> Iterator[tuple[str, str, bytes]]:
+        return self.disk.former.rows()
+
+    def discard_former(self) -> None:
+        self.disk.former = MemoryStore()
 
     def _check_space(self) -> None:
         if self.is_full():

@@ -446,7 +446,11 @@ class World:
             peers=peers,
             clock=SimClock(self.rng(f"tokens:{name}:{self._lives}"), lambda: host.skew_s),
             pair_files=FakePairFiles(
-                self.pair_disks[name], door, kernel.boot_id(), lambda: name in self.full_stores
+                self.pair_disks[name],
+                self.stores[name],
+                door,
+                kernel.boot_id(),
+                lambda: name in self.full_stores,
             ),
             fence_agents=FakeFenceAgents(self.fence_devices, self, door),
         )

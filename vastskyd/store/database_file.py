@@ -79,6 +79,16 @@ class SqliteDatabaseFile:
             return ""
         stamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(now_s))
         archived = self._free_name(f"{self._path.name}.{stamp}")
+        self.move_to(archived)
+        return str(archived)
+
+    @property
+    def exists(self) -> bool:
+        return self._path.exists()
+
+    def move_to(self, archived: Path) -> None:
+        """Renames the database to a free name in its directory."""
+        self.close()
         try:
             # The latest commits may be only in the log. While the database is renamed, the log has
             # both names, so that it belongs to the database under either name.
@@ -92,7 +102,6 @@ class SqliteDatabaseFile:
                 self._index.rename(_beside(archived, _INDEX))
         except OSError as error:
             raise DeviceError(f"{self._path} cannot be renamed: {error.strerror}") from error
-        return str(archived)
 
     def _free_name(self, name: str) -> Path:
         archived = self._path.with_name(name)

@@ -20,13 +20,15 @@ from vastskyd.directories import sync_directory
 from vastskyd.model.errors import DECODE_ERRORS, DamagedError, DeviceError, VastskyError
 from vastskyd.model.protocol.pair_requests import Change
 from vastskyd.ports.pair import CopyNote, CopyState, Lead
-from vastskyd.store.database_file import remove_database
+from vastskyd.store.database_file import SqliteDatabaseFile, remove_database
 from vastskyd.store.identity_file import write_json
 from vastskyd.store.sqlite import SqliteStore
 
 log = logging.getLogger(__name__)
 
 DIRECTORY: Final = "pair"
+# Beside the manager's database, but not matched by `record_files`.
+FORMER: Final = "former-manager.db"
 _STATE: Final = "copy"
 
 
@@ -34,8 +36,14 @@ class LocalPairFiles:
     """`write_ca` writes the files of the cluster's CA."""
 
     def __init__(
-        self, state_path: Path, runtime_path: Path, write_ca: Callable[[Mapping[str, str]], None]
+        self,
+        state_path: Path,
+        runtime_path: Path,
+        database: SqliteDatabaseFile,
+        write_ca: Callable[[Mapping[str, str]], None],
     ) -> None:
+        self._database = database
+        self._former_path = state_path / FORMER
         self._directory = state_path / DIRECTORY
         self._lead_path = self._directory / "lead.json"
         self._copy_path = self._directory / "copy.db"
@@ -43,7 +51,7 @@ class LocalPairFiles:
         self._write_ca = write_ca
         self._store: SqliteStore | None = None
         self._opening = threading.Lock()
-        self._is_closed = False
+        self._is_closed = self._is_saving = False
 
     @cached_property
     def _thread(self) -> ThreadPoolExecutor:
@@ -51,10 +59,14 @@ class LocalPairFiles:
         return ThreadPoolExecutor(1, "pair")
 
     def close(self) -> None:
+        """Does not wait for a hung disk. The next user then finds the copy locked for a while."""
         self._is_closed = True
+        if self._is_saving:
+            self._thread.submit(self._close_store)
+        else:
+            self._close_store()
         if "_thread" in vars(self):
-            self._thread.shutdown(wait=False, cancel_futures=True)
-        self._close_store()
+            self._thread.shutdown(wait=False)
 
     def discard(self) -> None:
         self._close_store()
@@ -71,6 +83,24 @@ class LocalPairFiles:
     def install_ca(self, texts: Mapping[str, str]) -> None:
         self._write_ca(texts)
 
+    # --- the former database ----------------------------------------------------------------
+
+    def retire_database(self) -> None:
+        if self._database.exists:
+            self.discard_former()
+            self._database.move_to(self._former_path)
+
+    def former_rows(self) -> Iterator[tuple[str, str, bytes]]:
+        if self._former_path.exists():
+            with contextlib.closing(SqliteStore(self._former_path)) as store:
+                yield from store.rows()
+
+    def discard_former(self) -> None:
+        try:
+            remove_database(self._former_path)
+        except OSError as error:
+            log.warning("cannot delete %s: %s", self._former_path, error.strerror)
+
     # --- the manager's file -----------------------------------------------------------------
 
     def lead(self) -> Lead | None:
@@ -83,6 +113,8 @@ class LocalPairFiles:
             return Lead(may_fence=True)
 
     def save_lead(self, lead: Lead) -> None:
+        if self._is_closed:  # a request has outlived its services, whose successor owns the file
+            raise DeviceError(f"{self._lead_path} was closed")
         self._create_directory()
         write_json(self._lead_path, lead, 0o600)
 
@@ -153,7 +185,15 @@ class LocalPairFiles:
     async def _in_thread(self, work: Callable[[], None]) -> None:
         if self._is_closed:
             raise DeviceError(f"{self._copy_path} was closed")
-        await asyncio.get_running_loop().run_in_executor(self._thread, work)
+
+        def tracked() -> None:
+            self._is_saving = True
+            try:
+                work()
+            finally:
+                self._is_saving = False
+
+        await asyncio.get_running_loop().run_in_executor(self._thread, tracked)
 
     def _open(self) -> SqliteStore:
         with self._opening:

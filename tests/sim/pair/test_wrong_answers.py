@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from tests.sim.pair.site import paired
-from vastskyd.node import pair_role
+from vastskyd.manager.rebuild import takeover
 from vastskyd.simulator.faults import Fault, FaultKind, NoFaults
 
 
@@ -55,7 +55,7 @@ def test_only_the_former_managers_database_shows_a_write_before_slow_metadata(mo
         await site.write_on("n2", "a", "b")
         site.boot("n1")
 
-    monkeypatch.setattr(pair_role, "with_last_commits", lambda _, disk: disk)
+    monkeypatch.setattr(takeover, "with_last_commits", lambda _, disk: disk)
     with pytest.raises(AssertionError, match="an acknowledged write is lost"):
         lose_a_write()
 

@@ -349,6 +349,11 @@ def change_addresses(
             "the cluster is changing its managers",
             hint=f"return to one: `vastskyctl cluster set --manager {cluster.manager}`",
         )
+    if cluster.standby_manager:
+        raise ConflictError(
+            f"the standby manager {cluster.standby_manager} would take this host for dead",
+            hint="first run `vastskyctl cluster set --no-standby-manager`",
+        )
     _check_not_floating(context, request.addresses)
     for other in context.records.nodes.values():
         shared = ", ".join(sorted({*other.addresses} & {*request.addresses}))

@@ -60,6 +60,8 @@ class RecordChanges(Record):
     """Nothing acts on a later commit until the standby has confirmed it, or its hold has ended."""
     handed_over: bool = False
     """The manager has stopped, and does not lead again until the standby has a new copy."""
+    refusal: str = ""
+    """Why the manager asks the standby to withdraw instead. The poll has not renewed the hold."""
 
 
 class Withdraw(StandbyRequest):
@@ -74,7 +76,8 @@ class Withdraw(StandbyRequest):
 
 
 class CheckManager(Record):
-    """Standby to any other host, before a takeover with these records. Answer: ManagerChecked."""
+    """Standby to any other host, before a takeover with these records; or a waiting manager to its
+    standby. Answer: ManagerChecked."""
 
     terms: Terms
 
@@ -85,6 +88,7 @@ class ManagerChecked(Record):
     """The manager's host answers on none of this host's networks."""
     knows_later: bool
     """This host has seen a commit that the records lack."""
+    is_in_pair: bool = False
 
 
 class CheckFenceDevices(Record):

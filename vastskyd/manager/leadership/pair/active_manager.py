@@ -5,8 +5,11 @@ import logging
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
+import msgspec
+
 from vastskyd.manager.change_queue import EndedError
 from vastskyd.manager.leadership.pair.fencer import Fencer
+from vastskyd.manager.leadership.pair.record_feed import refusal
 from vastskyd.manager.leadership.pair.replication import Replication
 from vastskyd.manager.rebuild.takeover import risks_of_start
 from vastskyd.manager.state.cluster_state import ClusterState
@@ -19,7 +22,10 @@ from vastskyd.model.protocol.manager_requests import NoteFenced
 from vastskyd.model.protocol.pair_requests import (
     HOLD_S,
     POLL_S,
+    SILENT_S,
+    CheckManager,
     FollowRecords,
+    ManagerChecked,
     RecordChanges,
 )
 from vastskyd.model.record import Record
@@ -51,6 +57,7 @@ class ActiveManager:
         self.records: Callable[[], ClusterState | None] = lambda: None
         self.execute: Callable[[Record], Awaitable[Record]]
         self._node, self._name = identity.node, identity.standby_manager
+        self._history = identity.history.number
         self._replication = replication
         self._fencer = fencer
         self._peers = peers
@@ -75,9 +82,7 @@ class ActiveManager:
         if self._replication.may_lead:
             return
         if not self._replication.is_waiting:
-            raise EndedError(
-                f"the manager {self._node} is stopping", hint="try again in a moment"
-            )
+            raise EndedError(f"the manager {self._node} is stopping", hint="try again in a moment")
         hint = (
             f"start {self._name}; if it is off, and has not taken over, run `vastskyctl cluster"
             f" take-over --force` on {self._node}"
@@ -111,9 +116,21 @@ class ActiveManager:
             self._replication.continue_alone("the administrator has declared it off", is_off=True)
         return view
 
+    async def _start_without_pair(self) -> None:
+        """A standby that has left the pair, or has joined the cluster again, never polls."""
+        with suppress(VastskyError):
+            answer = await self._peers.call(self._name, CheckManager(terms=()), SILENT_S)
+            checked = msgspec.convert(answer, ManagerChecked)
+            has_left = checked.history == self._history and not checked.is_in_pair
+            if has_left and self._replication.is_waiting:
+                self._replication.continue_alone("it has left the pair")
+                self._replication.allow_start()
+
     async def answer(self, request: FollowRecords) -> RecordChanges:
         standby = self._standby()
         if standby is None or standby.unseen:  # it would take over without its own disks
+            if self._replication.is_waiting:  # its withdrawal lets the readmission begin
+                return refusal("it has not been readmitted yet")
             self._replication.expect_copy()
             raise DeniedError(f"the manager has no records of {self._name} and its disks yet")
         return await self._replication.answer(request)
@@ -126,6 +143,8 @@ class ActiveManager:
         replication = self._replication
         replication.end_term_if_abandoned()
         quiet_s = self._clock.monotonic_s() - replication.heard_s
+        if replication.is_waiting and quiet_s >= _SUSPECT_S:
+            await self._start_without_pair()
         if not replication.must_fence:
             await self._clock.sleep(POLL_S)
         elif quiet_s < _SUSPECT_S:

@@ -40,6 +40,8 @@ _STORE_S, _FENCED_STORE_S = 0.8 * PATIENCE_S, 5.0
 _BACKGROUND_STORE_S = 60.0
 # Each new attempt can delay the manager again, so the pause doubles while failures recur.
 _PAUSE_FIRST_S, _PAUSE_MAX_S, _RECURRENCE_S = 1.0, 60.0, 300.0
+# A host may need minutes to go down after its vastskyd has stopped.
+_HAND_OVER_S = 600.0
 _OUTLINE = ("cluster", "generation", "nodes", "pair")
 
 
@@ -80,6 +82,15 @@ class RecordCopy:
         state = self._files.copy_state()
         return state if state and state.history == self._history else None
 
+    @property
+    def is_handed_over(self) -> bool:
+        """Whether the manager has stopped, and cannot have led since. Its administrator may have
+        started it while this host was off."""
+        state, now_s = self.state, self._clock.now_s()
+        if state is None or not state.handed_over or self._files.note().is_outdated:
+            return False
+        return state.boot_id == self._boot_id and abs(now_s - state.requested_s) < _HAND_OVER_S
+
     def read(self) -> ClusterState:
         return read(self._files.copy_rows())
 
@@ -115,6 +126,9 @@ class RecordCopy:
         except VastskyError as error:
             log.debug("polling the manager: %s", error.message)
             return False
+        if batch.refusal:
+            await self._give_up(batch.refusal)
+            return True
         try:
             is_in_time = await self._store(batch, sent, may_fence)
         except VastskyError as error:
@@ -210,9 +224,6 @@ class RecordCopy:
         before_s = self._last_pause_s if now_s - self._failed_s < _RECURRENCE_S else 0.0
         self.pause_s = self._last_pause_s = min(_PAUSE_MAX_S, max(_PAUSE_FIRST_S, 2 * before_s))
         self._failed_s = now_s
-        if (state := self.state) and state.handed_over and not is_better:
-            with suppress(VastskyError):  # until then, it would take over without force
-                await self._files.discard_copy()
         await self._withdraw(cause, allows_start=not is_better)
 
     async def _withdraw(self, cause: str, *, allows_start: bool = True) -> None:
@@ -220,18 +231,14 @@ class RecordCopy:
             log.warning("this standby manager cannot keep its copy current: %s", cause)
         self.problem, self._contact, self._position = cause, None, ("", 0)
         self._files.save_note(replace(self._files.note(), is_outdated=True))
-        state = self.state
-        allows_start = allows_start and not (state and state.handed_over)
         await self._send(Withdraw(life="", sequence=0, cause=cause, allows_start=allows_start))
 
     async def release(self) -> None:
         """Lets the manager continue and boot without this host, which is shutting down."""
         self._contact = None
-        if (state := self.state) is not None and state.handed_over:
-            return
-        if state is not None:
+        if (state := self.state) is not None:
             try:
-                await self._files.save_copy(replace(state, released=True))
+                await self._files.save_copy(replace(state, released=True, handed_over=False))
             except VastskyError:
                 await self._files.discard_copy()
         await self._send(Withdraw(life="", sequence=0, is_final=True))

@@ -39,12 +39,14 @@ class RecordFeed:
         self._pending = {name: each for name, each in self._pending.items() if each[0] > number}
 
     def begin_term(
-        self, term: str, rows: Iterable[Change], *, is_synchronous: bool
+        self, term: str, rows: Iterable[Change], *, is_synchronous: bool, handed_over: bool
     ) -> RecordChanges:
         """Returns the first page of a complete copy."""
         self.end_term()
         changes, self.term = tuple(rows), term
-        return self._begin_batch(changes, is_complete=True, is_synchronous=is_synchronous)
+        return self._begin_batch(
+            changes, is_complete=True, is_synchronous=is_synchronous, handed_over=handed_over
+        )
 
     def changes(self, *, handed_over: bool) -> RecordChanges:
         """Returns the first page of the changes that are not confirmed."""
@@ -68,3 +70,7 @@ class RecordFeed:
             return replace(whole, changes=whole.changes[offset:end], next_offset=end)
         self._batch = RecordChanges(term="", number=0, batch=batch)  # frees a complete copy
         return replace(whole, changes=whole.changes[offset:])
+
+
+def refusal(why: str) -> RecordChanges:
+    return RecordChanges(term="", number=0, batch=0, refusal=why)

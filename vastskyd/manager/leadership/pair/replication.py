@@ -13,7 +13,7 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
-from vastskyd.manager.leadership.pair.record_feed import RecordFeed
+from vastskyd.manager.leadership.pair.record_feed import RecordFeed, refusal
 from vastskyd.model.errors import ConflictError, NotLeadingError, VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol.pair_requests import (
@@ -36,6 +36,8 @@ _TERM_DIGITS = 16
 _CAUSE_LENGTH_MAX = 300
 # A restart of either host's vastskyd interrupts the copy for less than this.
 _COPYING_S = 30.0
+# Polls that confirm nothing renew the hold for this long, so that commits cannot wait for ever.
+_STALLED_S = 10.0
 # The changes for a standby that has stopped polling are kept this long.
 _ABANDONED_S = 600.0
 # A minimum, because a rounded timeout of zero would make a loop spin.
@@ -58,6 +60,7 @@ class Replication:
         # An earlier daemon may have answered a poll just now.
         self.heard_s = self._synchronized_s = clock.monotonic_s()
         self._last_request = ("", 0)
+        self._behind_s = math.inf  # the first poll since the last one that showed progress
         self._feed = RecordFeed()
         self._store: Store | None = None
         self._storing = asyncio.Lock()
@@ -133,7 +136,7 @@ class Replication:
         does not wait for it after a boot either."""
         if self.is_paired:
             log.warning("continuing without the standby manager %s: %s", self._standby, why)
-        self.is_paired = False
+        self.is_paired, self._behind_s = False, math.inf
         self._feed.end_term()
         lead = Lead(boot_id=self._boot_id, alone=True) if is_off else self._lead
         self._relax(replace(lead, may_fence=False))
@@ -151,6 +154,8 @@ class Replication:
 
     async def answer(self, request: FollowRecords) -> RecordChanges:
         self._check_order(request)
+        if self._is_stalled(request):
+            return refusal("the records do not reach it; check the network and its MTU")
         self._save(replace(self._lead, may_fence=request.may_fence))
         self.heard_s = self._clock.monotonic_s()
         self._notify()
@@ -167,6 +172,16 @@ class Replication:
             raise ConflictError("the manager has continued alone")
         return self._feed.changes(handed_over=self._has_left)
 
+    def _is_stalled(self, request: FollowRecords) -> bool:
+        feed, now_s = self._feed, self._clock.monotonic_s()
+        is_of_term = bool(request.term) and request.term == feed.term and not request.offset
+        has_advanced = is_of_term and (
+            feed.confirmed < request.number or request.number == feed.number
+        )
+        is_behind = self.is_paired and not has_advanced
+        self._behind_s = min(self._behind_s, now_s) if is_behind else math.inf
+        return now_s - self._behind_s > _STALLED_S
+
     async def _await_commit(self) -> None:
         number, end_s = self._feed.number, self._clock.monotonic_s() + POLL_S
         while self._feed.number == number and (left_s := end_s - self._clock.monotonic_s()) > 0:
@@ -178,7 +193,9 @@ class Replication:
             if self._store is None:
                 raise ConflictError("the manager has no records")
             term = self._clock.new_token(_TERM_DIGITS)
-            return self._feed.begin_term(term, self._store.rows(), is_synchronous=self.is_paired)
+            return self._feed.begin_term(
+                term, self._store.rows(), is_synchronous=self.is_paired, handed_over=self._has_left
+            )
 
     def _confirm(self, number: int) -> None:
         """The standby has a copy of this term, so it has not taken over."""

@@ -60,11 +60,12 @@ class StandbyManager:
         self._boot_id = boot_id
         self._knows_later = knows_later
         self._deciding = asyncio.Lock()  # a poll during a takeover would let the manager lead
-        self._has_ended = self._is_testing = False
+        self._has_ended = self._is_testing = self._is_stopping = False
 
     async def step(self) -> None:
         async with self._deciding:
-            may_fence = self._is_testing or self.copy.outline.the_pair().is_fenced
+            is_armed = self._is_testing or self.copy.outline.the_pair().is_fenced
+            may_fence = is_armed and not self._is_stopping
             if self._has_ended:
                 pause_s = PATIENCE_S
             elif await self.copy.poll(may_fence=may_fence):
@@ -82,6 +83,14 @@ class StandbyManager:
             async with asyncio.timeout(_ARMING_S), self._deciding:
                 if not had_ended:
                     await self.copy.release()
+
+    async def disarm(self) -> None:
+        """Shortens the manager's hold before vastskyd stops. The next one cannot use it."""
+        self._is_stopping = True
+        if self.copy.window_left_s > 0:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(PATIENCE_S), self._deciding:
+                    await self.copy.poll(may_fence=False)
 
     def explain(self, error: UnreachableError) -> None:
         """Names the command that replaces an unreachable manager."""
@@ -108,7 +117,7 @@ class StandbyManager:
 
     def _usable_copy(self) -> CopyState:
         state, outline, me = self.copy.state, self.copy.outline, self._identity
-        if self._has_ended:
+        if self._has_ended or self.is_departing():
             raise ConflictError("this host is shutting down, or is already taking over")
         if state is None or not outline.cluster:
             raise ConflictError(
@@ -142,16 +151,16 @@ class StandbyManager:
         state, copy = self.copy.state, self.copy
         is_due = copy.silence_s >= FENCE_DELAY_S - SILENT_S and copy.window_left_s > SILENT_S
         may_fence = is_due and copy.outline.the_pair().is_fenced
-        if state is None or self.is_departing() or not (state.handed_over or may_fence):
+        if state is None or self.is_departing() or not (copy.is_handed_over or may_fence):
             return
         self._usable_copy()
         testimony = await self._testimony()
-        if testimony.reach_manager or testimony.know_later:
+        if testimony.reach_manager or testimony.know_later or self.is_departing():
             return
         records = self._complete_records()  # a damaged copy must not cost a fence
-        if state.handed_over:
+        if copy.is_handed_over:
             self._take_over(records, testimony, "it has shut down")
-        elif not await self._fencer.is_cut_off(records):
+        elif may_fence and not await self._fencer.is_cut_off(records):
             manager = self._manager()
             devices = records.the_pair().tested_devices(manager.id)
             device = await self._fencer.power_cycle(manager, devices, copy.window_left_s)
@@ -189,7 +198,7 @@ class StandbyManager:
         doubt = ""
         if state.released:
             doubt = f"{me.node} has shut down since its copy was current"
-        elif state.boot_id != self._boot_id and not state.handed_over:
+        elif state.boot_id != self._boot_id:
             doubt = f"{me.node} has rebooted since its copy was current"
         elif note.is_outdated or not state.is_synchronous:
             doubt = f"{me.node} has not kept its copy current"
@@ -248,6 +257,7 @@ class StandbyManager:
         self, copy: ClusterState, testimony: Testimony, why: str, tested: FenceDevice | None = None
     ) -> None:
         """Until the identity is stored, which comes last, this host remains the standby."""
+        self._usable_copy()  # a shutdown may have begun meanwhile
         me, files, now_s = self._identity, self._ports.files, self._clock.now_s()
         log.warning("taking over from the manager %s, because %s", me.manager, why)
         records = take_over(copy, testimony, me.history, now_s, why, tested)
@@ -255,10 +265,19 @@ class StandbyManager:
         for name in records.deletes():
             rows.pop(name, None)
         rows |= {(kind, key): content for kind, key, content in records.puts()}
+        try:
+            self._install(records, tuple((*name, each) for name, each in rows.items()))
+        except VastskyError:
+            files.retire_database()
+            raise
+        self._has_ended = True
+
+    def _install(self, records: ClusterState, rows: tuple[tuple[str, str, bytes], ...]) -> None:
+        me, files, database = self._identity, self._ports.files, self._ports.database
         if kept := records.authority.get("ca"):
             files.install_ca(kept.texts)
-        self._ports.database.replace(tuple((*name, each) for name, each in rows.items()), now_s)
-        self._ports.database.save_access(access_of(records))
+        database.replace(rows, self._clock.now_s())
+        database.save_access(access_of(records))
         files.save_lead(Lead(boot_id=self._boot_id, alone=True))
         self.change_identity(
             replace(
@@ -271,4 +290,3 @@ class StandbyManager:
                 history=records.the_cluster().history,
             )
         )
-        self._has_ended = True
