@@ -31,7 +31,7 @@ from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.errors import VastskyError
 from vastskyd.model.record import Record
 from vastskyd.simulator import loop
-from vastskyd.simulator.faults import Fault, FaultKind, NoFaults
+from vastskyd.simulator.faults import DaemonCrash, Fault, FaultKind, NoFaults
 
 STORM_S = 300.0
 HEALTHY_WITHIN_S = 600.0
@@ -305,7 +305,12 @@ class PairStorm(PairSite):
         if host not in self.world.daemons or self.world.hosts[host].kernel.is_shutting_down:
             return
         kernel = self.world.hosts[host].kernel
-        work = self._start(shut_down(self, [host], reboots=self.rng.random() < 0.5))
+
+        async def stop() -> None:
+            with contextlib.suppress(DaemonCrash):
+                await shut_down(self, [host], reboots=self.rng.random() < 0.5)
+
+        work = self._start(stop())
         await asyncio.wait((work,), timeout=_SHUTDOWN_MAX_S)
         work.cancel()
         if kernel is self.world.hosts[host].kernel:
@@ -386,15 +391,17 @@ class PairStorm(PairSite):
                 self.boot(host)
             await asyncio.sleep(5)
             self.world.check()
-            await self._restart_programs()
+            await self._restore_settings()
             status = await self.shown_status()
             if problem := self._problem_in(status):
                 healthy_s = self.world.now_s()
                 assert healthy_s - began_s < HEALTHY_WITHIN_S, f"not healthy: {problem}"
 
-    async def _restart_programs(self) -> None:
+    async def _restore_settings(self) -> None:
         """A shutdown detaches a volume without standby heads, and a recovery any that no host is
-        known to use."""
+        known to use. One that was interrupted has lost the database, and with it the pair."""
+        if self.counts["recoveries"] and not self.members[self.manager].identity.is_in_pair:
+            await self._request(self.manager, requests.SetStandbyManager(node=self.standby))
         for name in self.ledger.volumes:
             if (name == SHARED or self.counts["recoveries"]) and not self.owner(name):
                 await self._request(self.manager, requests.AttachVolume(volume=name, head="n1"))
@@ -410,9 +417,10 @@ class PairStorm(PairSite):
         if status.nodes_online < len(self.world.hosts) or status.standby_copy != "synchronized":
             problems.append(f"{status.nodes_online} hosts online, copy {status.standby_copy}")
         for name in self.ledger.volumes:
-            head, found = self.attached_on(name), self.ledger.heads_of(name)
-            if head not in found or (name != SHARED and len(found) > 1):
-                problems.append(f"{name} has the head {head!r}, and is a device on {found}")
+            volume, found = self.state_of(name), self.ledger.heads_of(name)
+            users = sorted(use.node for use in volume.uses) or self.attached_on(name).split()
+            if not found or found != users:
+                problems.append(f"{name} is attached on {users}, and is a device on {found}")
         return "; ".join(problems)
 
     async def _verify(self, extents: set[str]) -> None:
@@ -424,7 +432,7 @@ class PairStorm(PairSite):
             assert await self.ledger.inspect(second.name, head), f"{second.name} cannot be read"
         async with asyncio.timeout(READ_WITHIN_S):
             for name in self.ledger.volumes:
-                await self.ledger.check(name, self.attached_on(name))
+                await self.ledger.check(name, self.ledger.heads_of(name)[0])
         if self.is_truthful:
             await self._verify_requests()
         if self.is_truthful and not self.has_disk_faults:

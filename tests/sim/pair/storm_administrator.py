@@ -49,8 +49,8 @@ class Administrator:
         if self._site.members[host].manager is not None:
             shown = await self._ask(host, requests.ShowRecovery())
             if shown.recovering:
-                await self._ask(host, requests.FinishRecovery(without_missing=True))
                 self._counts["recoveries"] += 1
+                await self._ask(host, requests.FinishRecovery(without_missing=True))
         self._recovering.discard(host)
 
     async def _ask(self, host: str, request: requests.UserRequest):
