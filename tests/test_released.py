@@ -57,7 +57,7 @@ from vastskyd.stream.format import StreamReader, StreamWriter
 
 SHIPPED = ET.parse(Path(__file__).parents[1] / "packaging/org.vastsky.Vastsky1.xml").getroot()
 # The kinds of records that release 0.2.0 lacks, with the level that introduced each.
-ADDED_KINDS = {"authority": 1, "backup_targets": 2, "backup_tasks": 2}
+ADDED_KINDS = {"authority": 1, "backup_targets": 2, "backup_tasks": 2, "pair": 8}
 # The names of modules and records in release 0.2.0, by those in 0.3.0.
 FORMER_IMPORTS = {
     "model.disk_metadata_codec": "ondisk.codec",

@@ -280,6 +280,7 @@ def test_every_change_has_a_dry_run() -> None:
     without_key.add(("share", "disconnect"))  # test_share.py
     without_key.add(("objects", "key", "add"))  # test_objects.py
     without_key.add(("cluster", "rebalance"))  # test_placement.py
+    without_key |= {("cluster", "take-over"), ("node", "fence")}  # test_pair.py
     covered = {path for path in acts for each in DRY_RUNS if tuple(each[: len(path)]) == path}
     assert covered == acts - others - without_key
 

@@ -157,7 +157,7 @@ def test_json_of_a_takeover(run: Run, cluster: FakeCluster, is_changed: bool) ->
 
 # --- the options of a fence device ---
 
-PLAIN = f"ip=192.0.2.7\npassword={SECRET} #=\n"
+PLAIN = f"ip=192.0.2.7\npassword={SECRET}#=\n"
 
 
 @pytest.mark.parametrize(
@@ -168,8 +168,8 @@ PLAIN = f"ip=192.0.2.7\npassword={SECRET} #=\n"
         PLAIN.replace("\n", "\r\n").encode(),
         codecs.BOM_UTF8 + PLAIN.encode(),
         PLAIN.encode("utf-16"),
-        f"# the BMC\n\n  ip = 192.0.2.7\t\n\t# old\npassword =  {SECRET} #=\n\n".encode(),
-        f'ip="192.0.2.7"\npassword="{SECRET} #="\n'.encode(),
+        f"# the BMC\n\n  ip = 192.0.2.7\t\n\t# old\npassword =  {SECRET}#=\n\n".encode(),
+        f'ip="192.0.2.7"\npassword="{SECRET}#="\n'.encode(),
     ],
 )
 def test_spellings_of_the_options(
@@ -179,7 +179,7 @@ def test_spellings_of_the_options(
     done = run(*SET, str(file))
     assert done.exit_code == 0, done.output
     (request,) = sent(cluster, requests.SetFenceDevices)
-    assert request.devices[0].options == {"ip": "192.0.2.7", "password": f"{SECRET} #="}
+    assert request.devices[0].options == {"ip": "192.0.2.7", "password": f"{SECRET}#="}
     assert SECRET not in done.stdout + done.stderr
 
 
@@ -188,6 +188,7 @@ def test_spellings_of_the_options(
     [
         (f"ip=a\n\n{SECRET}\n", "line 3: expected name=value"),
         (f"password: {SECRET}=x\n", "line 1: an option of fence_ipmilan has an invalid name"),
+        (f"password={SECRET}  # changed in May\n", "line 1: a # after a space"),
         (f"={SECRET}\n", "line 1: an option"),
         (f"password=a\npassword={SECRET}\n", "line 2: it repeats the option of line 1"),
         (f"api_key=a\napi-key={SECRET}\n", "line 2: it repeats"),
@@ -210,11 +211,11 @@ def test_an_error_names_the_line_and_does_not_quote_it(
 def test_two_devices_keep_their_order(run: Run, cluster: FakeCluster, tmp_path: Path) -> None:
     (tmp_path / "pdu").write_text("plug=4")
     second = ("--fence", "fence_apc", "--fence-options-file", str(tmp_path / "pdu"))
-    run(*SET, "-", *second, typed='password=" a "')
+    run(*SET, "-", *second, typed='password=" a #"')
     run("node", "set", "store2", "--no-fence")
     assert [each.devices for each in sent(cluster, requests.SetFenceDevices)] == [
         (
-            FenceDevice(agent="fence_ipmilan", options={"password": " a "}),
+            FenceDevice(agent="fence_ipmilan", options={"password": " a #"}),
             FenceDevice(agent="fence_apc", options={"plug": "4"}),
         ),
         (),

@@ -3,6 +3,7 @@
 import asyncio
 import logging
 import os
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -18,7 +19,7 @@ from tests.dbus.conftest import Call
 from tests.dbus.fake_cluster import DISKS, JOIN, NODES, STATUS, VOLUMES, FakeCluster, job
 from tests.waiting import HANG_LIMIT_S, until
 from vastskyd.dbus.call_limits import MAX_CALLS, MAX_CALLS_EACH
-from vastskyd.dbus.interfaces import MANAGER, OF_KIND
+from vastskyd.dbus.interfaces import MANAGER, NODE, OF_KIND
 from vastskyd.dbus.object_paths import BUS_NAME, ROOT, Kind, ObjectRef
 from vastskyd.dbus.server import DbusServer, keep_serving, serve
 from vastskyd.dbus.variants import record_in, record_out, unwrap
@@ -276,12 +277,35 @@ async def test_call_without_interface_name(call: Call) -> None:
     assert value(await call("Status", interface=""))
 
 
+async def test_the_takeover_and_the_fence_test_may_outlast_other_calls(
+    call: Call, cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster.gate = gate = asyncio.Event()
+
+    def gated(answer: Callable[[Any], Awaitable[Any]]) -> Callable[[Any], Awaitable[Any]]:
+        async def wait_and_answer(request: Any) -> Any:
+            await gate.wait()
+            return await answer(request)
+
+        return wait_and_answer
+
+    for name in ("take_over", "fence_node"):
+        monkeypatch.setattr(cluster, name, gated(getattr(cluster, name)))
+    monkeypatch.setattr("vastskyd.dbus.server.ANSWER_TIMEOUT_S", 0.05)
+    node = ObjectRef(Kind.NODE, "store2").path
+    slow = asyncio.gather(call("TakeOver"), call("Fence", interface=NODE.name, path=node))
+    for _ in range(2):  # the second one has begun after the slow calls
+        assert error(await call("Status"))[0] == ERROR + "Unreachable"
+    gate.set()
+    assert [each.error_name for each in await slow] == [None, None]
+
+
 async def test_properties(call: Call) -> None:
     properties = "org.freedesktop.DBus.Properties"
     everything = unwrap(value(await call("GetAll", "s", [MANAGER.name], properties)))
     assert everything == {
         "Version": "0.1.0", "Node": "m1", "ClusterName": "demo",
-        "Roles": ["manager", "storage", "head"], "Connected": True,
+        "Roles": ["manager", "storage", "head"], "Connected": True, "StandbyManager": "",
     }  # fmt: skip
     assert unwrap(value(await call("Get", "ss", [MANAGER.name, "Node"], properties))) == "m1"
     bad = await call("Get", "ss", [MANAGER.name, "Colour"], properties)

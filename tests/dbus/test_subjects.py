@@ -13,7 +13,7 @@ from vastskyd.model.api import requests
 from vastskyd.model.api.classification import CLASSES, Subject
 from vastskyd.model.api.methods import ADMIN_REQUESTS
 
-METHODS = [method for each in INTERFACES for method in each.methods if method.action]
+METHODS = [method for each in INTERFACES for method in each.methods if method.is_restricted]
 
 VALUES = """
     add add_labels address addresses asked_by after at at_name cache content copies_apart disk_class
@@ -27,7 +27,9 @@ PARTS_OF_THE_SUBJECT = """
     bucket buckets snapshot user AddStoreKey.name CreateSnapshot.name RemoveStoreKey.name
     client EndShareSessions.path ListShareSessions.path SalvageVolume.source
 """
-NEED_CONTROL_OF_THE_CLUSTER = "abandon cluster managers peers InitCluster.node JoinCluster.node"
+NEED_CONTROL_OF_THE_CLUSTER = """
+    abandon cluster managers peers InitCluster.node JoinCluster.node SetStandbyManager.node
+"""
 
 
 def test_every_request_with_a_permission_is_classified() -> None:

@@ -32,7 +32,8 @@ def is_documented(request: Record, error: VastskyError) -> bool:
     if isinstance(error, (*own, *OF_ANY)):
         return True
     if isinstance(error, DeniedError):
-        return any(m.request is type(request) and m.action for i in INTERFACES for m in i.methods)
+        methods = (method for each in INTERFACES for method in each.methods)
+        return any(each.request is type(request) and each.is_restricted for each in methods)
     is_act = isinstance(request, requests.ChangeRequest)
     if isinstance(error, ConflictError):
         return NO_RECORDS in error.message or (

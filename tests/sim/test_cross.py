@@ -51,6 +51,7 @@ DEFAULT_SAMPLE = {
     "two-hosts/manager-just-restarted/promote": DONE,
     "three-hosts/snapshotting/grow": REFUSED,
     "three-hosts/in-maintenance/managers": REFUSED,
+    "two-hosts/host-just-died/standby-manager": DONE,
     "three-hosts/host-down-with-snapshot/class": WAITS,
     "three-hosts-two-copies/host-down/empty-head": WAITS,
     "three-managers/host-just-died/snapshot": None,

@@ -65,6 +65,9 @@ async def test_with_fencing_no_manager_blocks_writes(site: PairSite) -> None:
     status = await site.shown_status()
     assert (status.automatic_takeover, status.blocking_manager) == (True, "")
     assert not [each for each in status.notes if "manager" in each]
+    for host in ("n1", "n2"):
+        assert "switches it on again" in await output(site, host, f"node maintain {host}")
+        await output(site, host, f"node resume {host}")
 
 
 @on_pair()

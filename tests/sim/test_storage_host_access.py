@@ -58,7 +58,7 @@ def _is_updated(cluster: SimCluster) -> bool:
 
 
 def test_a_storage_host_may_send_exactly_the_requests_that_need_no_polkit_action() -> None:
-    public = {m.request for each in INTERFACES for m in each.methods if m.action is None}
+    public = {m.request for each in INTERFACES for m in each.methods if not m.is_restricted}
 
     async def body(cluster: SimCluster) -> None:
         route = cluster.members["h1"].manager.route

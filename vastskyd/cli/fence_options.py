@@ -3,6 +3,7 @@
 An error names the line and never quotes it, because it may contain a password.
 """
 
+import re
 import sys
 
 from vastskyd.cli.notices import note
@@ -40,11 +41,17 @@ def parse_device(agent: str, text: str, source: str) -> FenceDevice:
 
 
 def _parse_line(line: str) -> tuple[str, str]:
-    """Like an agent, removes one pair of double quotes, and keeps a `#` within the line."""
+    """Like an agent, removes one pair of double quotes."""
     name, equals, value = map(str.strip, line.partition("="))
     if not equals:
         raise InvalidError(
             "expected name=value", hint="write one option per line, as in `ip=192.0.2.7`"
         )
-    is_quoted = len(value) > 1 and value[0] == value[-1] == '"'
-    return name, value[1:-1] if is_quoted else value
+    if len(value) > 1 and value[0] == value[-1] == '"':
+        return name, value[1:-1]
+    if re.search(r"\s#", value):
+        raise InvalidError(
+            "a # after a space could begin a comment, or be part of the value",
+            hint="put a comment on its own line, or the value in double quotes",
+        )
+    return name, value

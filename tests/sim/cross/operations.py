@@ -837,6 +837,19 @@ class ChangeManagers(Operation):
         return job
 
 
+class SetStandbyManager(Operation):
+    needs_hosts = True
+
+    @classmethod
+    def applies(cls, setup: Setup, *, without_other: bool) -> bool:
+        return setup.hosts == 2
+
+    async def start(self) -> None:
+        (other,) = (each for each in self.cluster.heads if each != self.cluster.manager)
+        await self.cluster.ask(requests.SetStandbyManager(node=other))
+        self.expected.has_standby_manager = True
+
+
 class Salvage(Operation):
     """No state has a readable kept copy, so it has to say so, and leave all data as it is."""
 
@@ -901,4 +914,5 @@ OPERATIONS: dict[str, type[Operation]] = {
     "replace-head": ReplaceHead,
     "stop-cluster": StopCluster,
     "managers": ChangeManagers,
+    "standby-manager": SetStandbyManager,
 }

@@ -132,6 +132,7 @@ class Expected:
     managers: tuple[str, ...]
     transport: Transport = Transport.NBD
     served: bool = False
+    has_standby_manager: bool = False
     snapshots: list[str] = field(default_factory=list)
     clones: list[str] = field(default_factory=list)
 
@@ -325,7 +326,11 @@ class Scenario:
             and {each.name for each in view.snapshots} == set(expected.snapshots)
             and (volume.id in kernel.served) == expected.served == await self.is_served()
             and set(managers(cluster.state())) == set(expected.managers)
+            and (not expected.has_standby_manager or await self._has_copy())
         )
+
+    async def _has_copy(self) -> bool:
+        return (await self.cluster.status()).standby_copy == "synchronized"
 
     async def is_served(self) -> bool:
         """Returns whether the volume is reported as served, and its head has its current name and

@@ -308,14 +308,14 @@ def set_(
     \b
     Examples:
       vastskyctl node set store3 --rack b --role storage,head
-      vastskyctl node set host2 --fence fence_ipmilan --fence-options-file host2.conf
+      vastskyctl node set host2 --fence fence_ipmilan --fence-options-file bmc
 
     With --json: Job; NodeView with --fence or --no-fence.
     \f
     The file has one `name=value` line for each option that the agent's manual page lists under
     STDIN PARAMETERS. Blank lines and lines that begin with `#` are ignored, as are spaces around
-    the name and the value. Enclose a value in double quotes to keep such spaces. No command shows
-    the options again.
+    the name and the value. Enclose a value in double quotes to keep such spaces, or if it has a
+    `#` after a space. No command shows the options again.
     """
     has_fence = bool(agents or files)
     if [rack is not None or bool(roles), has_fence, no_fence].count(True) != 1:

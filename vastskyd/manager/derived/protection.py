@@ -145,8 +145,8 @@ def _takeover_notes(context: PlanningContext) -> Iterator[str]:
     if context.node_status[standby].online and not context.records.the_pair().is_fenced:
         yield (
             f"a crash of the manager {cluster.manager} needs {TAKE_OVER} on {standby}. Three"
-            f" managers or fence devices avoid that: {_three_managers(context)}; or run `vastskyctl"
-            " node set NODE --fence AGENT --fence-options-file FILE` for both hosts"
+            f" managers or fence devices avoid that: {_three_managers(context)}; for fence devices,"
+            " run `vastskyctl node set NODE --fence AGENT --fence-options-file FILE` for both hosts"
         )
 
 

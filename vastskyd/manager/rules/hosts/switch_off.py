@@ -421,6 +421,8 @@ def _effects_on_managers(context: PlanningContext, node: Node, lost: set[str]) -
     standby = cluster.standby_manager
     if node.id == standby:
         yield f"It is the standby manager: while it is off, no host can replace {cluster.manager}"
+        if context.records.the_pair().is_fenced:
+            yield f"Shut it down cleanly; otherwise {cluster.manager} switches it on again"
         return
     if standby and node.id == cluster.manager:
         if copy_condition(context) is CopyCondition.SYNCHRONIZED:
