@@ -34,6 +34,7 @@ from vastskyd.manager.rebuild.attached_segments import (
     newest_record,
     reported_segment,
 )
+from vastskyd.manager.rebuild.extents import ExtentRecords
 from vastskyd.manager.rebuild.groups import settle_groups
 from vastskyd.manager.rebuild.growth import without_unfinished_growth
 from vastskyd.manager.rebuild.histories import fork_of, separate_histories
@@ -65,12 +66,9 @@ from vastskyd.manager.rebuild.unfinished import completed, was_never_assembled
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import segment_name
 from vastskyd.manager.state.groups.combinations import missing_main_volumes
-from vastskyd.manager.state.kept_legs import recovered_kept_at
 from vastskyd.manager.state.space.geometry import with_own_layout
 from vastskyd.manager.state.split_brains import split_brain
-from vastskyd.model.clone_sources import source_volume
-from vastskyd.model.cluster.disks import DiskState, Extent, ExtentState
-from vastskyd.model.cluster.layouts import LAYOUTS
+from vastskyd.model.cluster.disks import DiskState, ExtentState
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import (
     Attachment,
@@ -82,11 +80,10 @@ from vastskyd.model.cluster.records import (
     Volume,
     VolumeState,
 )
-from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
-from vastskyd.model.ondisk.disk_metadata import ExtentRecord, ExtentRecordState
+from vastskyd.model.ids import ExtentId, NodeId, VolumeId
+from vastskyd.model.ondisk.disk_metadata import ExtentRecord
 from vastskyd.model.protocol.host_inventory import SegmentInventory, StackInventory
 from vastskyd.model.revisions import epoch_after_rebuild, revision_after_rebuild
-from vastskyd.model.segment_layout import guarded_length
 from vastskyd.model.state.desired_state import LegLocation
 
 NO_SEALING_KEY = "the sealing key for the settings of volume "
@@ -134,6 +131,7 @@ class _Rebuilding:
         self._inventories = InventoryIndex.of(source.hosts)
         self._transaction = Transaction(ClusterState())
         self._hosts = HostRecords(source, self._inventories, self._transaction)
+        self._extents = ExtentRecords(source, self._inventories, self._transaction, self._hosts)
         self._missing: list[str] = []
         self._blocked: list[str] = []
         self._notes: list[str] = []
@@ -156,7 +154,7 @@ class _Rebuilding:
         self._notes += missing_main_volumes(self._transaction)
         self._notes += keep_unproven(self._transaction, self._inventories)
         self._notes += access.restore_key(self._source, self._transaction)
-        self._release_unused()
+        self._blocked += self._extents.release_unused()
         self._list_missing()
         for each in list(self._transaction.volumes.values()):
             self._transaction.update(each, amended=amendments(self._source.before, each.id))
@@ -385,7 +383,7 @@ class _Rebuilding:
             revision = revision_after_rebuild(revision)
         transports = self._inventories.transports(volume)
         for location in locations:
-            self._put_extent(volume, config, location, unwritten=not in_doubt)
+            self._extents.put(volume, config, location, unwritten=not in_doubt)
         return Segment(
             index=index,
             length_bytes=config.segment_length_bytes,
@@ -432,98 +430,6 @@ class _Rebuilding:
 
     def _name(self, volume: VolumeId) -> str:
         return newest_name(self._source, volume, self._inventories.volumes.get(volume, ()))
-
-    # --- extents ----------------------------------------------------------------------------
-
-    def _put_extent(
-        self, volume: VolumeId, config: ExtentRecord, location: LegLocation, *, unwritten: bool
-    ) -> None:
-        """Adds the leg's extent.
-
-        An extent that is missing from its disk is re-created only if nothing can have been written
-        to it; otherwise the leg stays unreachable.
-        """
-        there = self._inventories.extents.get(location.extent)
-        if there is not None:
-            self._put_found(there, keep=True)
-            return
-        if location.disk in self._source.before.retired and location.state not in CURRENT:
-            return  # its disk is not missing, but was removed
-        if config.legs and all(each.extent != config.id for each in config.legs):
-            # The record is from the second set of a layout change, whose extents differ in length.
-            traits = LAYOUTS[config.layout]
-            length_bytes = traits.extent_length(config.segment_length_bytes, leg_count(config))
-            config = msgspec.structs.replace(config, length_bytes=length_bytes)
-        if source_volume(location.disk) is not None:  # a clone that is still being copied
-            length_bytes = guarded_length(config.segment_length_bytes)
-            config = msgspec.structs.replace(config, length_bytes=length_bytes)
-            state, wipe_first = ExtentState.READY, False
-        elif location.disk not in self._inventories.disks and location.disk:
-            self._hosts.put_unseen_disk(location)
-            state, wipe_first = ExtentState.READY, False
-        elif unwritten and self._is_free(location.disk, location.offset_bytes, config.length_bytes):
-            state, wipe_first = ExtentState.PREPARING, True
-        else:
-            return
-        self._transaction.put(
-            Extent(
-                id=location.extent,
-                disk=location.disk,
-                offset_bytes=location.offset_bytes,
-                length_bytes=config.length_bytes,
-                volume=volume,
-                segment=config.segment,
-                state=state,
-                wipe_first=wipe_first,
-            )
-        )
-
-    def _is_free(self, disk: DiskId, offset_bytes: int, length_bytes: int) -> bool:
-        located = self._inventories.disks[disk]
-        area = located.description
-        return (
-            area.area_start_bytes <= offset_bytes
-            and offset_bytes + length_bytes <= area.area_end_bytes
-            and all(
-                offset_bytes + length_bytes <= record.offset_bytes
-                or record.end_bytes <= offset_bytes
-                for record in area.extents
-            )
-        )
-
-    def _put_found(self, found: LocatedExtent, *, keep: bool) -> None:
-        record = found.record
-        state = ExtentState.RELEASED
-        if keep and not is_wiping(found):
-            preparing = record.state is ExtentRecordState.PREPARING
-            state = ExtentState.PREPARING if preparing else ExtentState.READY
-        self._transaction.put(
-            Extent(
-                id=record.id,
-                disk=found.disk,
-                offset_bytes=record.offset_bytes,
-                length_bytes=record.length_bytes,
-                volume=record.volume,
-                segment=record.segment,
-                state=state,
-                wipe_first=state is not ExtentState.READY,
-                kept_at=0 if keep else recovered_kept_at(self._transaction, record),
-            )
-        )
-
-    def _release_unused(self) -> None:
-        """Releases the extents that belong to no leg, since they were replaced or their volume was
-        deleted. An extent without a known volume is kept and blocks the rebuild."""
-        for extent, found in sorted(self._inventories.extents.items()):
-            if extent in self._transaction.extents:
-                continue
-            known = found.record.volume_name or found.record.volume in self._inventories.deleted
-            if known or is_wiping(found):
-                self._put_found(found, keep=False)
-            else:
-                self._blocked.append(
-                    f"extent {extent} on {found.node} does not record which volume it belongs to"
-                )
 
     # --- missing objects --------------------------------------------------------------------
 
