@@ -111,10 +111,7 @@ def set_(
     request = _request(name, bool(reshaped), scheduled, **legs, **settings)
     with connect() as client:
         if reshaped:
-            chosen = layout or ask_volume(client, name).layout
-            check_count(chosen, request.copies, legs)
-            note_limits(layout)
-            request = replace(request, layout=chosen)
+            request = _with_layout(client, request, layout, legs)
         if scheduled:
             request = _with_schedule(client, request, every_s, keep)
         _send(client, request, options)
@@ -143,6 +140,16 @@ def _request(name: str, reshaped: bool, scheduled: bool, **given: Any) -> reques
             " --standby HEAD or --no-standby"
         )
     return request
+
+
+def _with_layout(
+    client: Client, request: requests.SetVolume, layout: Layout | None, legs: Legs
+) -> requests.SetVolume:
+    """Without --layout, the number of legs applies to the current layout."""
+    chosen = layout or ask_volume(client, request.volume).layout
+    check_count(chosen, request.copies, legs)
+    note_limits(layout)
+    return replace(request, layout=chosen)
 
 
 def _with_schedule(
