@@ -39,6 +39,18 @@ async def form_group(cluster: SimCluster) -> None:
     await back_up(cluster, 2)
 
 
+async def standby_without_its_follower(cluster: SimCluster) -> None:
+    await backed_up_group(cluster)
+    await must(cluster, "backup restore db s --standby")
+    await must(cluster, "volume delete s-wal --yes")
+
+
+async def lose_the_leader(cluster: SimCluster) -> None:
+    await majorities.copied(cluster, "n3")
+    majorities.power_cut(cluster, cluster.manager)
+    await asyncio.sleep(60)
+
+
 @simulated()
 async def test_promotion_takes_no_standby_that_it_does_not_name(cluster: SimCluster) -> None:
     await unjoined(cluster)
@@ -105,9 +117,7 @@ async def test_update_names_the_backup_that_it_skips(cluster: SimCluster) -> Non
 
 @simulated()
 async def test_promotion_without_a_follower_needs_force(cluster: SimCluster) -> None:
-    await backed_up_group(cluster)
-    await must(cluster, "backup restore db s --standby")
-    await must(cluster, "volume delete s-wal --yes")
+    await standby_without_its_follower(cluster)
     await refused(cluster, "volume promote s --no-update", "lacks 1 of the followers")
     assert "lacks 1 of" in await must(cluster, "volume promote s --no-update --force")
 
@@ -115,12 +125,8 @@ async def test_promotion_without_a_follower_needs_force(cluster: SimCluster) -> 
 @shapes.simulated(majorities.three_hosts)
 async def test_promotion_is_checked_and_forced_while_a_manager_is_down(cluster: SimCluster) -> None:
     await settle_on(cluster, "n1", "n2", "n3")
-    await backed_up_group(cluster)
-    await must(cluster, "backup restore db s --standby")
-    await must(cluster, "volume delete s-wal --yes")
-    await majorities.copied(cluster, "n3")
-    majorities.power_cut(cluster, cluster.manager)
-    await asyncio.sleep(60)
+    await standby_without_its_follower(cluster)
+    await lose_the_leader(cluster)
     await refused(cluster, "volume promote s --no-update", "--force")
     assert "lacks 1 of" in await must(cluster, "volume promote s --no-update --force")
 
@@ -132,9 +138,7 @@ async def test_a_group_is_restored_while_a_manager_is_down(cluster: SimCluster) 
     await backed_up_group(cluster)
     await must(cluster, "volume detach db")
     await must(cluster, "volume delete db wal --yes")
-    await majorities.copied(cluster, "n3")
-    majorities.power_cut(cluster, cluster.manager)
-    await asyncio.sleep(60)
+    await lose_the_leader(cluster)
     await must(cluster, "backup restore db s --standby")
     await must(cluster, "volume promote s")
     assert cluster.state_of("s-wal").follows == cluster.state_of("s").repository

@@ -44,6 +44,19 @@ from vastskyd.simulator.kernel.blocks import ServedSteps
 ALL_HEADS = f"--standby {SOURCE} {STANDBY}"
 
 
+async def service_and_mount(cluster: SimCluster) -> None:
+    """The service `v` and the mount `files` have settled on SOURCE."""
+    await start(cluster, "service")
+    await add_mount(cluster, "files")
+    await asyncio.sleep(10)
+
+
+async def two_services(cluster: SimCluster) -> None:
+    """The services `v` and `web` run on SOURCE, and do not need each other."""
+    await start(cluster, "service")
+    await add_mount(cluster, "web", f"--unit {OTHER_UNIT}")
+
+
 def break_unit(cluster: SimCluster, *heads: str) -> None:
     for head in heads:
         kernel_of(cluster, head).broken_units.add(UNIT)
@@ -91,8 +104,7 @@ async def test_service_rests_beside_its_database(cluster: SimCluster, recovery_s
 @pytest.mark.long
 @simulated(three_hosts)
 async def test_unrelated_service_leaves_a_broken_head_without_delay(cluster: SimCluster) -> None:
-    await start(cluster, "service")
-    await add_mount(cluster, "web", f"--unit {OTHER_UNIT}")
+    await two_services(cluster)
     break_unit(cluster, FIRST)
     cluster.world.power_cut(SOURCE)
     await until_served(cluster, SECOND, "v", within_s=60)
@@ -102,8 +114,7 @@ async def test_unrelated_service_leaves_a_broken_head_without_delay(cluster: Sim
 @pytest.mark.long
 @simulated(three_hosts)
 async def test_unrelated_service_returns_from_a_failed_maintenance(cluster: SimCluster) -> None:
-    await start(cluster, "service")
-    await add_mount(cluster, "web", f"--unit {OTHER_UNIT}")
+    await two_services(cluster)
     break_unit(cluster, FIRST, SECOND)
     assert "Still attached there: v" in await must(cluster, f"node maintain {SOURCE}")
     assert [serving_head(cluster, name) for name in ("v", "web")] == [SOURCE, FIRST]
@@ -112,8 +123,7 @@ async def test_unrelated_service_returns_from_a_failed_maintenance(cluster: SimC
 @pytest.mark.long
 @simulated(three_hosts)
 async def test_services_that_crash_everywhere_do_not_chase_each_other(cluster: SimCluster) -> None:
-    await start(cluster, "service")
-    await add_mount(cluster, "web", f"--unit {OTHER_UNIT}")
+    await two_services(cluster)
     await must(cluster, f"volume move web {FIRST}")
     crashes = [cluster.spawn(keep_crashing(cluster, head, every_s=25)) for head in HEADS]
     await asyncio.sleep(700)
@@ -141,9 +151,7 @@ def break_head(cluster: SimCluster, fault: str) -> None:
 async def test_service_starts_after_the_mount_that_it_takes_along(
     cluster: SimCluster, fault: str
 ) -> None:
-    await start(cluster, "service")
-    await add_mount(cluster, "files")
-    await asyncio.sleep(10)
+    await service_and_mount(cluster)
     kernel_of(cluster, FIRST).service_start_s = 3
     break_head(cluster, fault)
     await cluster.until("it leaves", 100, lambda: cluster.owner("v") == FIRST)
@@ -170,9 +178,7 @@ async def test_mount_leaves_with_the_last_of_its_services(cluster: SimCluster) -
 @pytest.mark.long
 @simulated(three_hosts)
 async def test_mount_with_a_passing_error_is_taken_along(cluster: SimCluster) -> None:
-    await start(cluster, "service")
-    await add_mount(cluster, "files")
-    await asyncio.sleep(10)
+    await service_and_mount(cluster)
     break_unit(cluster, SOURCE)
     await asyncio.sleep(45)
     break_member(cluster, SOURCE, "files")
@@ -183,9 +189,7 @@ async def test_mount_with_a_passing_error_is_taken_along(cluster: SimCluster) ->
 @pytest.mark.long
 @simulated(three_hosts)
 async def test_service_that_fails_everywhere_returns_with_its_mount(cluster: SimCluster) -> None:
-    await start(cluster, "service")
-    await add_mount(cluster, "files")
-    await asyncio.sleep(10)
+    await service_and_mount(cluster)
     break_unit(cluster, *HEADS)
     await asyncio.sleep(250)
     kernel_of(cluster, SOURCE).broken_units.clear()
@@ -195,9 +199,7 @@ async def test_service_that_fails_everywhere_returns_with_its_mount(cluster: Sim
 @pytest.mark.long
 @simulated(three_hosts)
 async def test_later_rounds_leave_the_mount_in_place(cluster: SimCluster) -> None:
-    await start(cluster, "service")
-    await add_mount(cluster, "files")
-    await asyncio.sleep(10)
+    await service_and_mount(cluster)
     break_unit(cluster, *HEADS)
     await asyncio.sleep(200)
     epoch = cluster.state_of("files").epoch
@@ -209,9 +211,7 @@ async def test_later_rounds_leave_the_mount_in_place(cluster: SimCluster) -> Non
 
 
 async def start_with_slow_mount(cluster: SimCluster, check_s: float) -> None:
-    await start(cluster, "service")
-    await add_mount(cluster, "files")
-    await asyncio.sleep(10)
+    await service_and_mount(cluster)
     kernel, until_s = kernel_of(cluster, FIRST), asyncio.get_running_loop().time() + check_s
     kernel.service_start_s = 0.1
     kernel.steps[cluster.state_of("files").id] = ServedSteps(starting_until_s=until_s)
@@ -283,8 +283,7 @@ async def test_service_ends_beside_a_slow_mount_that_it_needs(
 async def test_mount_that_cannot_come_along_is_reported(
     cluster: SimCluster, obstacle: str, remedy: str
 ) -> None:
-    await start(cluster, "service")
-    await add_mount(cluster, "files")
+    await service_and_mount(cluster)
     if obstacle == "shell":
         steps_on(cluster, SOURCE, "files").programs.append("bash")
     elif obstacle == "service":
@@ -314,8 +313,7 @@ async def test_mount_that_cannot_come_along_is_reported(
 @pytest.mark.long
 @simulated(three_hosts)
 async def test_failover_that_separates_a_mount_is_reported(cluster: SimCluster) -> None:
-    await start(cluster, "service")
-    await add_mount(cluster, "files")
+    await service_and_mount(cluster)
     break_member(cluster, FIRST, "files")
     cluster.world.power_cut(SOURCE)
     await until_served(cluster, SECOND, "files", within_s=50)
@@ -336,8 +334,7 @@ async def test_mount_with_other_standby_heads_holds_no_service(cluster: SimClust
 @pytest.mark.parametrize("fault", ["services", "array"])
 @simulated(three_hosts)
 async def test_service_and_mount_both_leave_a_broken_head(cluster: SimCluster, fault: str) -> None:
-    await start(cluster, "service")
-    await add_mount(cluster, "files")
+    await service_and_mount(cluster)
     if fault == "services":
         break_services(cluster, FIRST)
     else:
