@@ -118,8 +118,8 @@ def test_ctrl_c_in_the_shell_keeps_the_cluster() -> None:
         assert process.wait(TIMEOUT_S) == 3
 
 
-def test_daemon_does_not_import_the_simulator() -> None:
+def test_daemon_imports_neither_the_simulator_nor_what_only_some_hosts_need() -> None:
     code = "import sys, vastskyd.command_line, vastskyd.program; print(*sys.modules)"
     modules = run(sys.executable, "-c", code).stdout.split()
     assert "vastskyd.node.daemon" in modules
-    assert "vastskyd.simulator" not in modules
+    assert not {"vastskyd.simulator", "sqlite3", "jeepney"}.intersection(modules)

@@ -52,7 +52,6 @@ from vastskyd.peers.private_files import replace_link
 from vastskyd.ports.host import Addresses, Clock
 from vastskyd.store import identity_file as identities
 from vastskyd.store.database_file import DATABASE, RESTORED, SqliteDatabaseFile, remove_database
-from vastskyd.store.sqlite import SqliteStore
 
 log = logging.getLogger(__name__)
 
@@ -307,6 +306,8 @@ def _check_leftovers(config: Config) -> None:
     path = database(config)
     if not path.exists():
         return
+    from vastskyd.store.sqlite import SqliteStore  # noqa: PLC0415 - only for managers
+
     store = SqliteStore(path)
     try:
         state = load(store.load())
@@ -320,6 +321,8 @@ def _check_leftovers(config: Config) -> None:
 
 
 def _write_records(path: Path, cluster: Cluster, node: Node) -> None:
+    from vastskyd.store.sqlite import SqliteStore  # noqa: PLC0415 - only for managers
+
     path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     store = SqliteStore(path)
     try:

@@ -4,7 +4,7 @@ import asyncio
 import logging
 from contextlib import suppress
 from functools import partial
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from vastskyd.config.settings import Config
 from vastskyd.directories import sync_directory
@@ -23,8 +23,9 @@ from vastskyd.ports.transport import Runner
 from vastskyd.store.database_file import SqliteDatabaseFile, record_files
 from vastskyd.store.etcd.gateway import Gateway
 from vastskyd.store.etcd.members import SOCKET, EtcdMembers
-from vastskyd.store.etcd.records import EtcdRecords
-from vastskyd.store.etcd.space import watch_space
+
+if TYPE_CHECKING:
+    from vastskyd.store.etcd.records import EtcdRecords
 
 log = logging.getLogger(__name__)
 
@@ -52,7 +53,11 @@ class ManagerStorage:
         self.issuer: CaFiles | None = None
         self.shared: EtcdRecords | None = None
         if is_manager:
-            self.shared = EtcdRecords(identity.node, self._gateway, bootstrap.database(config))
+            from vastskyd.store.etcd import records  # noqa: PLC0415 - it loads SQLite
+
+            self.shared = records.EtcdRecords(
+                identity.node, self._gateway, bootstrap.database(config)
+            )
             self.database = SqliteDatabaseFile(bootstrap.database(config))
             self.issuer = CaFiles(
                 bootstrap.ca_directory(config),
@@ -70,6 +75,8 @@ class ManagerStorage:
             except VastskyError as error:  # harmless: the member is no longer used
                 log.warning("cannot stop etcd: %s", error.message)
             return
+        from vastskyd.store.etcd.space import watch_space  # noqa: PLC0415 - it loads SQLite
+
         async with asyncio.TaskGroup() as group:
             group.create_task(self.members.follow_certificates(certificates_changed))
             group.create_task(watch_space(self._gateway))

@@ -5,17 +5,19 @@ import os
 import time
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 from vastskyd.directories import sync_directory
 from vastskyd.model.cluster.manager_records import Access
 from vastskyd.model.errors import DECODE_ERRORS, DeviceError, NotFoundError
-from vastskyd.store.database_copy import content_of, read_copy
 from vastskyd.store.identity_file import write_file, write_json
-from vastskyd.store.new_database import Records, write_database
-from vastskyd.store.sqlite import SqliteStore
+
+# All hosts use this module, but only managers load SQLite, which takes 1 MiB.
+if TYPE_CHECKING:
+    from vastskyd.store.new_database import Records
+    from vastskyd.store.sqlite import SqliteStore
 
 DATABASE: Final = "manager.db"
 # The records from a restored backup. They are too old to be used directly.
@@ -35,8 +37,10 @@ class SqliteDatabaseFile:
         self._index = _beside(path, _INDEX)
         self._store: SqliteStore | None = None
 
-    def open(self) -> SqliteStore:
+    def open(self) -> "SqliteStore":
         """Opens the existing database. Raises NotFoundError if the file is missing."""
+        from vastskyd.store.sqlite import SqliteStore  # noqa: PLC0415 - see above
+
         self.close()
         if not self._path.exists():
             raise NotFoundError(
@@ -47,6 +51,8 @@ class SqliteDatabaseFile:
         return self._store
 
     def restored(self) -> Iterator[tuple[str, str, bytes]]:
+        from vastskyd.store.database_copy import read_copy  # noqa: PLC0415
+
         try:
             content = self._path.with_name(RESTORED).read_bytes()
         except FileNotFoundError:
@@ -55,7 +61,9 @@ class SqliteDatabaseFile:
             raise DeviceError(f"{RESTORED} cannot be read: {error.strerror}") from error
         yield from read_copy(content)
 
-    def save_restored(self, puts: Records) -> None:
+    def save_restored(self, puts: "Records") -> None:
+        from vastskyd.store.database_copy import content_of  # noqa: PLC0415
+
         write_file(self._path.with_name(RESTORED), content_of(puts), 0o600)
 
     def access(self) -> Access | None:
@@ -102,10 +110,12 @@ class SqliteDatabaseFile:
             archived = self._path.with_name(f"{name}.{number}")
         return archived
 
-    def replace(self, puts: Records, now_s: float) -> str:
+    def replace(self, puts: "Records", now_s: float) -> str:
         """Archives the database and puts a new one with these records in its place. Returns the
         path of the archived database, or "". After a crash, the database is the old one, the new
         one or missing."""
+        from vastskyd.store.new_database import write_database  # noqa: PLC0415
+
         new = self._path.with_name(self._path.name + _NEW)
         try:
             remove_database(new)
