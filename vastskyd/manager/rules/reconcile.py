@@ -130,7 +130,10 @@ def _apply(rules: Iterable[_Rule], context: PlanningContext) -> None:
 
 def next_timeout_s(context: PlanningContext) -> float:
     """Returns the time until a rule must run again although nothing has happened, or infinity."""
-    left_s = [next_deadline_s(context)]
+    # Only volumes on an offline head wait this long, and those are never parked.
+    delay_s, alarms = context.policy.failover_delay_s, range(1, FALSE_ALARMS_MAX + 1)
+    extended_s = _absences_left_s(context, {extended_delay_s(delay_s, n) for n in alarms})
+    left_s = [next_deadline_s(context), *extended_s]
     if context.balancing.has_work:
         round_s = context.balancing.next_s - context.monotonic_s
         left_s.append(round_s if round_s > 0 else _CONDITION_POLL_S)
@@ -139,24 +142,29 @@ def next_timeout_s(context: PlanningContext) -> float:
     return min(left_s)
 
 
+def _absences_left_s(context: PlanningContext, bounds_s: Collection[float]) -> list[float]:
+    """Returns the times until offline hosts have been so for each of these durations."""
+    away_s = [
+        context.monotonic_s - node_status.since_s
+        for node in context.records.nodes
+        if not (node_status := context.node_status[node]).online
+    ]
+    return [bound_s - each_s for each_s in away_s for bound_s in bounds_s if bound_s > each_s]
+
+
 def next_deadline_s(context: PlanningContext) -> float:
     """Returns the time until the next timeout of a host, a job or a scrub, or infinity. It is
     calculated exactly as in the rules: a rounding difference would wake the manager too early or
     never."""
     policy = context.policy
     bounds_s = (
-        *{extended_delay_s(policy.failover_delay_s, n) for n in range(FALSE_ALARMS_MAX + 1)},
+        policy.failover_delay_s,
         FIRST_CONTACT_S,
         DEAD_S,
         REQUEST_WAIT_S,
         policy.rebuild_delay_s,
     )
-    away_s = [
-        context.monotonic_s - node_status.since_s
-        for node in context.records.nodes
-        if not (node_status := context.node_status[node]).online
-    ]
-    left_s = [bound_s - since_s for since_s in away_s for bound_s in bounds_s]
+    left_s = _absences_left_s(context, bounds_s)
     left_s += [
         policy.attach_timeout_s - (context.monotonic_s - since_s)
         for (job, _), since_s in context.job_timers.items()

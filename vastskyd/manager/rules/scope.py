@@ -147,8 +147,7 @@ class PassScope:
             return
         if (until_s := other_legs_until_s(context, volume, on)) <= context.monotonic_s:
             return
-        self._deadline_s = min(self._deadline_s, until_s)
-        self._expiries.set(volume.id, context.expiries_s.get(volume.id, math.inf))
+        self._expiries.set(volume.id, min(until_s, context.expiries_s.get(volume.id, math.inf)))
         context.pending.park(volume.id)
         if volume is not self._examined[volume.id] or not context.node_status[on.head].current:
             self._behind[on.head].add(volume.id)
