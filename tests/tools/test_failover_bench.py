@@ -8,6 +8,7 @@ from xml.etree import ElementTree
 
 import pytest
 
+from tools.bench.cpu import describe_cpu, parse_cpu
 from tools.bench.failover import pacemaker_config, responder
 from tools.bench.failover.clients import Client
 from tools.bench.failover.layouts import LAYOUTS, FileSystem
@@ -82,6 +83,16 @@ def test_ratios_are_taken_within_each_round():
     ]
 
 
+def test_cpu_time_includes_services_that_have_started_meanwhile():
+    before = parse_cpu("init.scope/cpu.stat:usage_usec 1000000\n")
+    after = parse_cpu(
+        "init.scope/cpu.stat:usage_usec 1500000\n"
+        "system.slice/dbus.service/cpu.stat:usage_usec 10000\n"
+        "system.slice/system-vastsky\\x2dmount.slice/cpu.stat:usage_usec 2000000\n"
+    )
+    assert describe_cpu(before, after) == "2.5 (vastsky-mount 2.0, init 0.5)"
+
+
 def test_a_bare_mount_point_accepts_no_write(tmp_path):
     with pytest.raises(OSError, match="not mounted"):
         responder.store(str(tmp_path), record("fs0", 0))
@@ -138,6 +149,12 @@ def test_pacemaker_can_fence_every_host_and_has_unique_ids():
     assert values("pcmk_host_list") == list(LAYOUT.hosts)
     assert values("password") == 3 * ['<"&']
     assert values("stonith-enabled") == values("no-quorum-policy") == []
+
+
+def test_no_device_name_begins_with_another():
+    cib = ElementTree.fromstring(pacemaker_config.cib(LAYOUT, FILE_SYSTEMS, {}))
+    devices = [each.get("value") for each in cib.iterfind(".//nvpair[@name='device']")]
+    assert sum(one.startswith(other) for one in devices for other in devices) == len(FILE_SYSTEMS)
 
 
 @pytest.mark.parametrize("layout", LAYOUTS.values())

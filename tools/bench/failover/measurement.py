@@ -5,6 +5,7 @@ import time
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
 
+from tools.bench.cpu import describe_cpu, read_cpu
 from tools.bench.failover.clients import Client, writing
 from tools.bench.failover.layouts import Candidate, FileSystem, Layout
 from tools.bench.failover.responder import FILE
@@ -18,7 +19,7 @@ from tools.lab.lab import Lab
 Start = Callable[[Layout, Sequence[FileSystem]], AbstractContextManager[tuple[Lab, Candidate]]]
 
 # Work that the previous step has left behind must not delay the next.
-REST_S = 20
+REST_S = 10
 _LIMIT_S = 600
 
 
@@ -47,45 +48,56 @@ def _verify(candidate: Candidate, clients: Sequence[Client], head: Guest) -> Non
         require(not lost, f"{name} on {head.name} lacks the acknowledged records {lost}")
 
 
-def _move(lab: Lab, layout: Layout, candidate: Candidate, clients: Sequence[Client]) -> Recovery:
-    began_s = time.monotonic()
-    candidate.evacuate(layout.survivor)
-    found = _await_writes(clients, layout.failing, began_s)
-    _verify(candidate, clients, lab[layout.failing])
+def _time(
+    what: str, event: Callable[[], None], clients: Sequence[Client], head: Guest
+) -> tuple[Recovery, float, str]:
+    """Returns the recovery on the new `head`, the time of the event, and a remark on its work."""
+    before = read_cpu(head)
+    event_s = time.monotonic()
+    event()
+    found = _await_writes(clients, head.name, event_s)
+    load = os.getloadavg()[0]
+    used = describe_cpu(before, read_cpu(head))
+    return found, event_s, f"{what}: load average {load:.1f}; CPU seconds of the new head: {used}"
+
+
+def _move(
+    lab: Lab, layout: Layout, candidate: Candidate, clients: Sequence[Client]
+) -> tuple[Recovery, list[str]]:
+    head = lab[layout.failing]
+    found, _, work = _time("move", lambda: candidate.evacuate(layout.survivor), clients, head)
+    _verify(candidate, clients, head)
     candidate.resume(layout.survivor)
-    return found
+    return found, [work]
 
 
 def _cut_power(
     lab: Lab, layout: Layout, candidate: Candidate, clients: Sequence[Client]
 ) -> tuple[Recovery, list[str]]:
-    coordinator = candidate.coordinator()
-    cut_s = time.monotonic()
-    lab[layout.failing].kill()
-    found = _await_writes(clients, layout.survivor, cut_s)
-    _verify(candidate, clients, lab[layout.survivor])
-    remarks = candidate.remarks(cut_s)
+    coordinator, head = candidate.coordinator(), lab[layout.survivor]
+    found, cut_s, work = _time("power cut", lab[layout.failing].kill, clients, head)
+    _verify(candidate, clients, head)
+    remarks = [work, *candidate.remarks(cut_s)]
     if coordinator != layout.hosts[0]:
         remarks.append(f"warning: the coordinator was {coordinator}, not {layout.hosts[0]}")
     return found, remarks
 
 
 def measure(name: str, start: Start, layout: Layout, count: int) -> Result:
-    file_systems = [FileSystem(number) for number in range(count)]
+    file_systems, began_s = [FileSystem(number) for number in range(count)], time.monotonic()
     with (
         start(layout, file_systems) as (lab, candidate),
         writing(lab, layout, candidate, file_systems) as clients,
     ):
         _rest(candidate, clients, layout.survivor)
         memory = read_memory(lab, candidate.daemons)
-        move = _move(lab, layout, candidate, clients)
-        move_load = os.getloadavg()[0]
+        move, move_remarks = _move(lab, layout, candidate, clients)
         _rest(candidate, clients, layout.failing)
         power_cut, remarks = _cut_power(lab, layout, candidate, clients)
-        cut_load = os.getloadavg()[0]
-    remarks.append(f"this machine's load average: power cut {cut_load:.1f}, move {move_load:.1f}")
     memory_mib = sum(parse_memory(text)["daemons (PSS)"] for text in memory.values())
     result = Result(power_cut, move, memory_mib)
+    remarks += move_remarks
     remarks.append(f"MiB on the serving host: {describe_processes(memory[layout.survivor])}")
+    remarks.append(f"the run took {time.monotonic() - began_s:.0f} s")
     print(f"{name}: {describe(result)}", *remarks, sep="\n    ", flush=True)
     return result

@@ -40,13 +40,15 @@ _COROSYNC_NODE = """\
 """
 _DRBD = """\
 resource {name} {{
-    device minor {number};
+    device minor {minor};
     meta-disk internal;
     net {{ protocol C; }}
 {hosts}}}
 """
 _DRBD_HOST = "    on {host} {{ disk {disk}-part{part}; address {address}:{port}; }}\n"
 _FIRST_DRBD_PORT = 7789
+# The agent Filesystem would take /dev/drbd10 for a bind mount of /dev/drbd1, and unmount both.
+_FIRST_MINOR = 100
 
 # The default action, a reboot, would take longer, and the booting guest would compete for the CPUs.
 # Other work on this machine raises a guest's load average, at which Pacemaker would slow down.
@@ -102,7 +104,7 @@ _RESOURCES = """
 <group id="service-{name}">
   <primitive id="mount-{name}" class="ocf" provider="heartbeat" type="Filesystem">
     <instance_attributes id="mount-{name}-options">
-      <nvpair id="mount-{name}-device" name="device" value="/dev/drbd{number}"/>
+      <nvpair id="mount-{name}-device" name="device" value="/dev/drbd{minor}"/>
       <nvpair id="mount-{name}-directory" name="directory" value="{directory}"/>
       <nvpair id="mount-{name}-fstype" name="fstype" value="ext4"/>
     </instance_attributes>
@@ -163,7 +165,7 @@ def drbd(layout: Layout, file_system: FileSystem, disks: Mapping[str, str]) -> s
         for number, host in enumerate(layout.hosts)
         if host in layout.heads
     )
-    return _DRBD.format(name=name, number=file_system.number, hosts="".join(hosts))
+    return _DRBD.format(name=name, minor=_FIRST_MINOR + file_system.number, hosts="".join(hosts))
 
 
 def _fence_device(host: str, options: Mapping[str, str]) -> str:
@@ -184,7 +186,7 @@ def cib(
     constraints = [_NOT_PROMOTED.format(id=INITIAL_BAN, host=layout.failing)]
     constraints += [_ONLY_VOTES.format(host=h) for h in layout.hosts if h not in layout.heads]
     for each in file_systems:
-        names = {"name": each.name, "number": each.number, "address": each.address}
+        names = {"name": each.name, "minor": _FIRST_MINOR + each.number, "address": each.address}
         resources.append(_RESOURCES.format(directory=directory(each), **names))
         constraints.append(_DEPENDENCIES.format(**names))
     return _CIB.format(

@@ -24,12 +24,20 @@ class Vastsky:
 
     def set_up(self, file_systems: Sequence[FileSystem]) -> None:
         unite(self._cluster.hosts, DISK)
+        hosts = self._layout.hosts
+
+        def serve_part(guest: Guest) -> None:
+            for each in file_systems[hosts.index(guest.name) :: len(hosts)]:
+                self._serve(guest, each)
+
+        self._cluster.lab.each(serve_part)
+
+    def _serve(self, guest: Guest, file_system: FileSystem) -> None:
         heads = " ".join(f"--standby {host}" for host in self._layout.heads)
-        for each in file_systems:
-            create = f"volume create {each.name} {SIZE_MIB}M {heads}"
-            self._cluster.ctl(f"{create} --attach {self._layout.survivor}", _LIMIT_S)
-            serve = f"volume serve {each.name} --mount --mkfs"
-            self._cluster.ctl(f"{serve} --address {each.address}/24 --host-network", _LIMIT_S)
+        create = f"vastskyctl volume create {file_system.name} {SIZE_MIB}M {heads}"
+        guest.run(f"{create} --attach {self._layout.survivor}", _LIMIT_S)
+        serve = f"vastskyctl volume serve {file_system.name} --mount --mkfs"
+        guest.run(f"{serve} --address {file_system.address}/24 --host-network", _LIMIT_S)
 
     def directory(self, file_system: FileSystem) -> str:
         return f"/srv/vastsky/{file_system.name}"
