@@ -3,6 +3,7 @@
 import json
 import os
 import subprocess
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
@@ -18,6 +19,7 @@ from vastskyd.model.join_file import secret_of
 from vastskyd.ports.volume_target import CommonFaultError, PreviousVersion, ServiceStatus
 from vastskyd.transports.served import clients, plan, smb_domain
 from vastskyd.transports.served.systemd import UnitState, unit_state
+from vastskyd.transports.served.turns import Turns
 
 
 @pytest.fixture
@@ -109,6 +111,43 @@ def test_one_failed_server_does_not_keep_the_other_from_its_clients(host):
 def test_a_users_unit_starts_after_the_mount_its_growth_and_the_address(host):
     host.do("serve", SERVICE)
     assert host.log == ["start mount net", "reload mount", "start address", "start db tickle"]
+
+
+def test_an_address_without_servers_does_not_wait_for_the_tickler(host):
+    host.do("serve", replace(ON_HOST, serving=replace(ON_HOST.serving, units=())))
+    assert host.log == ["start mount", "start address", "start host-tickle", "reload mount"]
+
+
+@pytest.mark.parametrize(
+    ("changes", "is_reloaded"),
+    [
+        ({}, False),
+        ({"size_bytes": 2 * SHARE.size_bytes}, True),
+        ({"versions": (PreviousVersion("20260101-000000", "/dev/dm-9"),)}, True),
+    ],
+)
+def test_a_new_mount_is_reloaded_only_to_grow_or_for_its_versions(host, changes, is_reloaded):
+    host.directory.mkdir()
+    (host.directory / "size").write_text(f"{SHARE.size_bytes}\n")
+    host.do("serve", replace(SHARE, **changes))
+    assert ("reload mount" in host.log) == is_reloaded
+    host.do("serve", SHARE)  # versions may have to be unmounted
+    assert "reload mount" in host.log
+
+
+def test_only_a_first_start_and_an_orderly_stop_wait_for_their_turn(host, monkeypatch):
+    def waits(*call):
+        host.do(*call)
+        return "turn" in host.log[:1]
+
+    monkeypatch.setattr(Turns, "turn", lambda _: nullcontext(host.log.append("turn")))
+    assert waits("serve", SHARE)
+    assert waits("stop", SHARE)
+    host.do("serve", SHARE)
+    assert not waits("withdraw_address", ID)
+    assert not waits("serve", SHARE)
+    assert not waits("disconnect", ID)
+    assert not waits("stop", SHARE)
 
 
 def test_a_share_that_cannot_start_is_grown_in_the_next_attempt(host):

@@ -68,6 +68,13 @@ def test_the_steps_of_a_mount_can_be_repeated(head, device):
     assert head.sh(f"cat {MOUNT}/file") == "kept\n"
 
 
+def test_the_size_of_the_file_system_is_recorded(head, device):
+    head.sh(f"mkfs.ext4 -q -b 2048 {device} 12M")
+    assert head.step("mount_start") == ""
+    assert head.directory.is_filled(12 * MIB)
+    assert not head.directory.is_filled(16 * MIB)
+
+
 @pytest.mark.long
 def test_fast_commits_survive_a_power_cut(head, device):
     written = write_fast_commits(device)

@@ -111,6 +111,12 @@ class SettingsDirectory:
             return (self.path / "route-source").read_text(encoding="utf-8").strip()
         return ""
 
+    def is_filled(self, size_bytes: int) -> bool:
+        """Returns whether the file system is known to have had this size when it was mounted."""
+        with suppress(FileNotFoundError, ValueError):
+            return int((self.path / "size").read_bytes()) == size_bytes
+        return False
+
     def mark_fenced(self) -> None:
         """Keeps the address and the servers from starting until the directory is removed."""
         (self.path / "fenced").touch()

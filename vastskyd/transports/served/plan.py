@@ -73,6 +73,12 @@ def address(volume: ServedVolume) -> tuple[str, ...]:
     return (unit("address", volume.volume),) if volume.serving.address else ()
 
 
+def adds_address_first(volume: ServedVolume) -> bool:
+    """A user's units may bind to the address, or need the network to start. Programs that run on
+    the host anyway need not wait for the tickler."""
+    return bool(volume.serving.units or (host_network_ip(volume) and not servers(volume)))
+
+
 def units(volume: ServedVolume) -> tuple[str, ...]:
     """Returns all units, in the order in which a share starts them."""
     return (*foundations(volume), *servers(volume), *tickler(volume), *address(volume))

@@ -6,7 +6,7 @@ network namespace, where its firewall and routes apply. Other services get a nam
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -44,6 +44,7 @@ from vastskyd.transports.served.directory import ROOT, Applied, SettingsDirector
 from vastskyd.transports.served.needs import accounts, unmet
 from vastskyd.transports.served.polled_units import INVOCATIONS, PolledUnits
 from vastskyd.transports.served.systemd import Systemd, UnitState
+from vastskyd.transports.served.turns import Turns
 
 _SERVERS = {
     "nfs": (("exportfs", "rpc.mountd", "nfsdcld"), "nfs-kernel-server", "nfs-utils"),
@@ -69,6 +70,7 @@ class ServedVolumes:
 
     def __post_init__(self) -> None:
         self._polled = PolledUnits(self.systemd, self.invocations, self.proc)
+        self._turns = Turns(self.proc)
 
     def _directory(self, volume: VolumeId) -> SettingsDirectory:
         return SettingsDirectory(self.root / volume)
@@ -296,7 +298,8 @@ class ServedVolumes:
             if volume.serving.mount is None:
                 await self._start_iscsi(volume)
             else:
-                await self._start_mounted(old, volume)
+                async with self._turns.turn() if old is None else nullcontext():
+                    await self._start_mounted(old, volume)
         except DeviceError as error:
             status = await self.status(volume.volume)
             reason = directory.problem() or status.problem or error.message
@@ -407,7 +410,7 @@ class ServedVolumes:
         if plan.checks_blank(volume):
             await job("start", mount, blank_check_s(volume.size_bytes))
         # Our own servers are ordered after them; a user's units only once the mount has started.
-        if old is not None or volume.serving.units:
+        if old is not None or plan.adds_address_first(volume):
             await job("start", plan.foundations(volume))
         if old is not None and (not old.complete or plan.needs_reload(old.volume, volume)):
             await job("reload", mount)  # for mount options and drop-ins
@@ -422,25 +425,28 @@ class ServedVolumes:
             not old.complete or old.volume.size_bytes < volume.size_bytes
         )
         grows_first = is_urgent or bool(volume.serving.units)
-        late_failures = await self._complete_mount(volume) if grows_first else []
+        late_failures = await self._complete_mount(old, volume) if grows_first else []
         if old is not None or volume.serving.units:
             self._polled.forget(plan.units(volume))
             await self.systemd.reset_failed(plan.units(volume))
         elif volume.serving.address and "index" in objects.steps(volume.objects):
             await self._start_before_index(volume)
-        if volume.serving.units:  # they may bind to the address, or need the network to start
+        if plan.adds_address_first(volume):
             await self._add_address(volume)
         failures += await self._start_servers(volume)
-        if not volume.serving.units:
+        if not plan.adds_address_first(volume):
             await self._start_address(volume)
         await self._restore_leases(volume)
-        failures += late_failures if grows_first else await self._complete_mount(volume)
+        failures += late_failures if grows_first else await self._complete_mount(old, volume)
         if failures:
             raise failures[0]
 
-    async def _complete_mount(self, volume: ServedVolume) -> list[DeviceError]:
+    async def _complete_mount(self, old: Applied | None, volume: ServedVolume) -> list[DeviceError]:
         """Grows the file system, and mounts its snapshots. Returns a failure of that."""
-        self._directory(volume.volume).mark_started(started=True)
+        directory = self._directory(volume.volume)
+        directory.mark_started(started=True)
+        if old is None and not volume.versions and directory.is_filled(volume.size_bytes):
+            return []
         try:
             await self.systemd.job("reload", plan.foundations(volume)[:1])
         except DeviceError as error:
@@ -525,7 +531,9 @@ class ServedVolumes:
         directory = self._directory(volume.volume)
         applied = directory.applied()
         if applied is not None and applied.volume.serving.mount is not None:
-            await self._stop_mounted(applied, directory)
+            is_serving = directory.has("announced") and not directory.has("fenced")
+            async with self._turns.turn() if is_serving else nullcontext():
+                await self._stop_mounted(applied, directory)
             await older_drop_ins.unbind(volume, directory, self.systemd)
         else:
             if applied is None and volume.serving.address:

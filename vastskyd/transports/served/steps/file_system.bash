@@ -31,9 +31,13 @@ prepare_file_system() {
         check_shared_superblock
         return
     fi
-    [[ $TYPE != ext? ]] || replay_fast_commits
-    local check=(fsck -T "$DEVICE" -- -p)
-    [[ $TYPE != ext? ]] || check=(e2fsck -p "$DEVICE")
+    local superblock check=(fsck -T "$DEVICE" -- -p)
+    if [[ $TYPE == ext? ]]; then
+        read_superblock
+        record_size
+        replay_fast_commits
+        check=(e2fsck -p "$DEVICE")
+    fi
     output=$("${check[@]}" 2>&1) || status=$?
     # fsck(8): 1 and 2 mean that errors were corrected, and 4 that errors remain.
     ((!(status & 4))) || unusable "the file system needs repair with \`fsck /dev/vastsky/$NAME\`: $output"
@@ -120,8 +124,6 @@ print(count)' "$@") || fail "cannot read the volume"
 
 # e2fsck 1.47 can fail to replay fast commits, and then discards the whole journal. Linux replays them.
 replay_fast_commits() {
-    local superblock
-    read_superblock
     [[ $superblock == *fast_commit*needs_recovery* ]] || return 0
     : >"$SETTINGS/mounted"
     must "replay the journal" mount -t "$TYPE" -o "$MOUNT_OPTIONS,X-mount.mkdir" "$DEVICE" "$MOUNT"
@@ -132,6 +134,12 @@ replay_fast_commits() {
 read_superblock() {
     superblock=$(tune2fs -l "$DEVICE" 2>&1) || fail "cannot read the superblock; if it is damaged," \
         "repair it with \`fsck /dev/vastsky/$NAME\`: $superblock"
+}
+
+# Lets vastskyd omit the reload that grows the file system. A journal replay can only enlarge it.
+record_size() {
+    [[ $superblock =~ $'\nBlock count:'\ {8,}([0-9]+).*$'\nBlock size:'\ {8,}([0-9]+) ]] || return 0
+    echo $((10#${BASH_REMATCH[1]} * 10#${BASH_REMATCH[2]})) >"$SETTINGS/size"
 }
 
 probe() { blkid --probe --output export "$DEVICE"; }

@@ -1,0 +1,49 @@
+"""Orders the starts and stops of served volumes while the CPUs are saturated, as in a failover.
+
+Starts that share a CPU all end late. In turn, the first ends much earlier, and a volume that waits
+for its stop still serves its clients. systemd also has less work, because it sends each change of
+a unit to every running systemctl.
+"""
+
+import asyncio
+import os
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+# Other programs can also saturate the CPUs, while a start waits for a disk or for its service.
+TURN_S = 10.0
+POLL_S = 0.1
+
+
+class Turns:
+    def __init__(self, proc: Path, cpus: int = 0) -> None:
+        self._stat = proc / "stat"
+        self._at_once = (cpus or len(os.sched_getaffinity(0))) + 1
+        self._queue = asyncio.Lock()
+        self._ends_s: list[float] = []
+
+    @asynccontextmanager
+    async def turn(self) -> AsyncIterator[None]:
+        """Waits until few other volumes have a turn, or until a CPU has been mostly idle."""
+        clock = asyncio.get_running_loop().time
+        async with self._queue:
+            while sum(clock() < end_s for end_s in self._ends_s) >= self._at_once:
+                began_s, idle_s = clock(), self._idle_s()
+                await asyncio.sleep(POLL_S)
+                if self._idle_s() - idle_s > (clock() - began_s) / 2:
+                    break
+        self._ends_s.append(end_s := clock() + TURN_S)
+        try:
+            yield
+        finally:
+            self._ends_s.remove(end_s)
+
+    def _idle_s(self) -> float:
+        """Returns the time that all CPUs have spent idle or waiting for I/O (proc_stat(5))."""
+        try:
+            with self._stat.open("rb") as lines:
+                idle, iowait = map(int, lines.readline().split()[4:6])
+        except OSError:
+            return 0.0
+        return (idle + iowait) / os.sysconf("SC_CLK_TCK")
