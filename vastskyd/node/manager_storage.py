@@ -4,11 +4,10 @@ import asyncio
 import logging
 from contextlib import suppress
 from functools import partial
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from vastskyd.config.settings import Config
 from vastskyd.directories import sync_directory
-from vastskyd.kernel.fence_agents import FenceAgentUnits
 from vastskyd.manager.cluster_ca import CaFiles
 from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.cluster.records import Role
@@ -20,15 +19,16 @@ from vastskyd.node.managers import Managers
 from vastskyd.peers.authorities import write_files
 from vastskyd.peers.ca import CertificateAuthority, ca_name
 from vastskyd.ports.host import Clock
-from vastskyd.ports.pair import PairPorts
+from vastskyd.ports.pair import FenceAgents, PairPorts
 from vastskyd.ports.shared_records import SharedLimits
 from vastskyd.ports.transport import Runner
 from vastskyd.store.database_file import SqliteDatabaseFile, record_files
 from vastskyd.store.etcd.gateway import Gateway
 from vastskyd.store.etcd.members import SOCKET, EtcdMembers
-from vastskyd.store.etcd.records import EtcdRecords
-from vastskyd.store.etcd.space import watch_space
 from vastskyd.store.pair_files import LocalPairFiles
+
+if TYPE_CHECKING:
+    from vastskyd.store.etcd.records import EtcdRecords
 
 log = logging.getLogger(__name__)
 
@@ -57,13 +57,17 @@ class ManagerStorage:
         self._pair_files = LocalPairFiles(
             config.state_path, config.runtime_path, self._file, write_ca
         )
-        agents = FenceAgentUnits(config.runtime_path, identity.node)
+        agents = partial(_fence_agents, config, identity.node)
         self.pair = PairPorts(self._pair_files, self._file, agents)
         self.database: SqliteDatabaseFile | None = None
         self.issuer: CaFiles | None = None
         self.shared: EtcdRecords | None = None
         if is_manager:
-            self.shared = EtcdRecords(identity.node, self._gateway, bootstrap.database(config))
+            from vastskyd.store.etcd import records  # noqa: PLC0415 - it loads SQLite
+
+            self.shared = records.EtcdRecords(
+                identity.node, self._gateway, bootstrap.database(config)
+            )
             self.database = self._file
             self.issuer = CaFiles(
                 bootstrap.ca_directory(config),
@@ -92,6 +96,8 @@ class ManagerStorage:
             except VastskyError as error:  # harmless: the member is no longer used
                 log.warning("cannot stop etcd: %s", error.message)
             return
+        from vastskyd.store.etcd.space import watch_space  # noqa: PLC0415 - it loads SQLite
+
         async with asyncio.TaskGroup() as group:
             group.create_task(self.members.follow_certificates(certificates_changed))
             group.create_task(watch_space(self._gateway))
@@ -101,6 +107,12 @@ class ManagerStorage:
         self._pair_files.close()
         if self.shared is not None:
             self.shared.close()
+
+
+def _fence_agents(config: Config, node: NodeId) -> FenceAgents:
+    from vastskyd.kernel.fence_agents import FenceAgentUnits  # noqa: PLC0415 - only pairs need it
+
+    return FenceAgentUnits(config.runtime_path, node)
 
 
 def delete_unneeded_secrets(identity: Identity, config: Config, keeper: NodeId | None) -> None:

@@ -49,7 +49,9 @@ class PairRole:
         self._ports = ports
         self._peers = peers
         self._clock = clock
-        self._fencer = Fencer(ports.agents, peers, clock, kernel.volume_target.linked_networks)
+        self._fencer = Fencer(
+            ports.make_agents(), peers, clock, kernel.volume_target.linked_networks
+        )
         self._faults: tuple[str, ...] = ()
         self._queried: tuple[list[FenceDevice], float] = [], 0.0
         self._replication: Replication | None = None

@@ -1,6 +1,6 @@
 """Defines what the two hosts of a pair store about each other, and their fence agents."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Protocol
 
 import msgspec
@@ -112,4 +112,4 @@ class PairPorts(msgspec.Struct, frozen=True):
 
     files: PairFiles
     database: DatabaseFile
-    agents: FenceAgents
+    make_agents: Callable[[], FenceAgents]

@@ -184,7 +184,7 @@ class DaemonCluster:
             members=ports.members,
             generation=ports.generation,
             head_memory=ports.head_memory,
-            pair=PairPorts(ports.pair_files, ports.database, ports.fence_agents),
+            pair=PairPorts(ports.pair_files, ports.database, lambda: ports.fence_agents),
         )
         member = self.members[ports.node] = ClusterNode(
             identity, node_ports, self.policy, self.tuning

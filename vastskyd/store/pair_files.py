@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import cached_property
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
@@ -22,7 +22,9 @@ from vastskyd.model.protocol.pair_requests import Change
 from vastskyd.ports.pair import CopyNote, CopyState, Lead
 from vastskyd.store.database_file import SqliteDatabaseFile, remove_database
 from vastskyd.store.identity_file import write_json
-from vastskyd.store.sqlite import SqliteStore
+
+if TYPE_CHECKING:
+    from vastskyd.store.sqlite import SqliteStore
 
 log = logging.getLogger(__name__)
 
@@ -30,6 +32,12 @@ DIRECTORY: Final = "pair"
 # Beside the manager's database, but not matched by `record_files`.
 FORMER: Final = "former-manager.db"
 _STATE: Final = "copy"
+
+
+def _open_store(path: Path) -> "SqliteStore":
+    from vastskyd.store.sqlite import SqliteStore  # noqa: PLC0415 - most hosts do not need SQLite
+
+    return SqliteStore(path)
 
 
 class LocalPairFiles:
@@ -92,7 +100,7 @@ class LocalPairFiles:
 
     def former_rows(self) -> Iterator[tuple[str, str, bytes]]:
         if self._former_path.exists():
-            with contextlib.closing(SqliteStore(self._former_path)) as store:
+            with contextlib.closing(_open_store(self._former_path)) as store:
                 yield from store.rows()
 
     def discard_former(self) -> None:
@@ -195,13 +203,13 @@ class LocalPairFiles:
 
         await asyncio.get_running_loop().run_in_executor(self._thread, tracked)
 
-    def _open(self) -> SqliteStore:
+    def _open(self) -> "SqliteStore":
         with self._opening:
             if self._is_closed:
                 raise DeviceError(f"{self._copy_path} was closed")
             if self._store is None:
                 self._create_directory()
-                self._store = SqliteStore(self._copy_path)
+                self._store = _open_store(self._copy_path)
             return self._store
 
     def _close_store(self) -> None:
