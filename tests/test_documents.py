@@ -9,7 +9,8 @@ import pytest
 from vastskyd.config.settings import EFFECTS, Config
 from vastskyd.manager.features.objects import creation as store_creation
 from vastskyd.model import device_names
-from vastskyd.model.cluster import network, stores
+from vastskyd.model.cluster import network
+from vastskyd.model.cluster.objects import stores
 from vastskyd.model.cluster.volume_settings import VolumeSettings
 from vastskyd.model.ondisk.disk_metadata import DiskDescription, ExtentRecord
 from vastskyd.model.protocol import peer_requests

@@ -38,14 +38,14 @@ from vastskyd.model.cluster.labels import LABELS_LENGTH_MAX, LABELS_MAX
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.maintenance import SHUTDOWN_S
 from vastskyd.model.cluster.network import ADDRESSES_MAX
-from vastskyd.model.cluster.object_services import SETS_MAX
+from vastskyd.model.cluster.objects.checks import KEYS_MAX
+from vastskyd.model.cluster.objects.services import SETS_MAX
+from vastskyd.model.cluster.objects.stores import LOCATIONS_MAX
 from vastskyd.model.cluster.parity import journal_copies, journal_length
 from vastskyd.model.cluster.pools import CLONES_MAX, GROUP_MAX, SNAPSHOTS_MAX
 from vastskyd.model.cluster.records import COPIES_MAX, Layout, LegState
 from vastskyd.model.cluster.serving import UNITS_MAX
 from vastskyd.model.cluster.shares import NETWORKS_MAX, USERS_MAX
-from vastskyd.model.cluster.store_checks import KEYS_MAX
-from vastskyd.model.cluster.stores import LOCATIONS_MAX
 from vastskyd.model.cluster.volume_settings import VolumeSettings
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.ondisk.disk_metadata import AREA_START_BYTES, EXTENTS_MAX

@@ -16,7 +16,7 @@ from tests.requirements import require_program
 from tests.waiting import block_until
 from tools import backup_programs
 from vastskyd.model.backup_access import BackupAccess
-from vastskyd.model.cluster.stores import CertificateOrder
+from vastskyd.model.cluster.objects.stores import CertificateOrder
 from vastskyd.objects.config import AccessKey
 from vastskyd.peers.store_ca import certify
 

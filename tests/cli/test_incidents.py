@@ -8,8 +8,7 @@ from msgspec.structs import replace
 from tests.dbus.fake_cluster import STATUS
 from tests.sim.fixtures.administrator import Mailbox
 from vastskyd.model.api import views
-from vastskyd.model.cluster.events import Event
-from vastskyd.model.cluster.records import Severity
+from vastskyd.model.cluster.events import Event, Severity
 
 HOUR_S, DAY_S = 3600, 86_400
 ERRORS = ("disk-missing", "volume-unknown")

@@ -15,8 +15,7 @@ from vastskyd.cli import notify
 from vastskyd.cli.client import Client
 from vastskyd.cli.main import main
 from vastskyd.model.api import requests, views
-from vastskyd.model.cluster.events import Event
-from vastskyd.model.cluster.records import Severity
+from vastskyd.model.cluster.events import Event, Severity
 from vastskyd.model.errors import UnreachableError
 
 

@@ -13,9 +13,8 @@ from vastskyd.model.api import requests, views
 from vastskyd.model.api.paging import page
 from vastskyd.model.api.statistics import ShowStatistics, VolumeStatistics
 from vastskyd.model.cluster.backups import UnreadableVolume
-from vastskyd.model.cluster.events import Event
+from vastskyd.model.cluster.events import Event, Severity
 from vastskyd.model.cluster.jobs import Job
-from vastskyd.model.cluster.records import Severity
 from vastskyd.model.cluster.serving import ServiceKind, ServiceState
 from vastskyd.model.errors import ConflictError, FailedError, NotFoundError, VastskyError
 from vastskyd.model.ids import VolumeId

@@ -12,7 +12,7 @@ from tests.cockpit.scripted_cluster import ScriptedCluster
 from tests.dbus.fake_cluster import STORE, job
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
-from vastskyd.model.cluster.stores import StoreSettings
+from vastskyd.model.cluster.objects.stores import StoreSettings
 from vastskyd.model.record import Record
 from vastskyd.simulator.live.host import SimulatedHost
 

@@ -11,10 +11,9 @@ from tests.dbus.fake_cluster import job
 from vastskyd.dbus.interface_types import Interface
 from vastskyd.model.api.requests import DetachVolume, ListVolumes
 from vastskyd.model.api.views import KeptLegView, Problem
-from vastskyd.model.cluster.events import Event
+from vastskyd.model.cluster.events import Event, Severity
 from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.cluster.lost_ranges import LostPlace, LostRange
-from vastskyd.model.cluster.records import Severity
 from vastskyd.model.errors import ConflictError, UnreachableError
 from vastskyd.model.record import Record
 from vastskyd.model.units import GIB

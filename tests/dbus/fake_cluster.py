@@ -11,7 +11,7 @@ from tests.waiting import HANG_LIMIT_S, until
 from vastskyd.model.api import requests, views
 from vastskyd.model.api.paging import page
 from vastskyd.model.api.statistics import ShowStatistics, VolumeStatistics
-from vastskyd.model.cluster.events import Event
+from vastskyd.model.cluster.events import Event, Severity
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.keys import id_of_key, make_key
 from vastskyd.model.cluster.policies import VolumePolicy
@@ -22,7 +22,6 @@ from vastskyd.model.cluster.records import (
     Layout,
     LegState,
     Role,
-    Severity,
     VolumeState,
 )
 from vastskyd.model.cluster.scrubs import ScrubResult

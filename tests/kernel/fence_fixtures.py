@@ -7,7 +7,7 @@ import pytest
 
 from tests.requirements import require_program
 from vastskyd.kernel import subprocesses
-from vastskyd.kernel.fence_agents import FenceAgentUnits
+from vastskyd.kernel.fence.agents import FenceAgentUnits
 from vastskyd.model.cluster.pairs import FenceDevice
 from vastskyd.model.ids import NodeId
 
@@ -65,7 +65,7 @@ def host(tmp_path, monkeypatch):
     host.script("systemd-run", _SYSTEMD_RUN)
     host.script("systemctl", _SYSTEMCTL)
     monkeypatch.setitem(subprocesses.ENVIRONMENT, "PATH", f"{tmp_path}:/usr/bin:/bin")
-    monkeypatch.setattr("vastskyd.kernel.fence_agents.CHECK_TIMEOUT_S", 60.0)
+    monkeypatch.setattr("vastskyd.kernel.fence.agents.CHECK_TIMEOUT_S", 60.0)
     return host
 
 

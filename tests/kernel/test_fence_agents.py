@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 
 from tests.kernel.fence_fixtures import host, until
-from vastskyd.kernel import fence_agents, fence_options
+from vastskyd.kernel.fence import agents as fence_agents
+from vastskyd.kernel.fence import options as fence_options
 from vastskyd.model.cluster.pairs import FenceDevice
 from vastskyd.model.errors import DeviceError, InvalidError
 

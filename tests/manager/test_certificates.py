@@ -14,8 +14,9 @@ from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import PlanningContext, Policy
 from vastskyd.manager.state.node_status import NodeStatuses
 from vastskyd.model.ca_change import CaChange, CaStep
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.manager_records import JoinSecret
-from vastskyd.model.cluster.records import Cluster, Node, Role, Severity
+from vastskyd.model.cluster.records import Cluster, Node, Role
 from vastskyd.model.errors import BusyError
 from vastskyd.model.ids import ClusterId, NodeId
 from vastskyd.model.protocol.certificates import (

@@ -14,8 +14,8 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.extension import Extension, Phase
 from vastskyd.manager.state.first_reports import FIRST_CONTACT_S
 from vastskyd.manager.state.node_status import NodeStatuses
+from vastskyd.model.cluster.objects.stores import StorePart
 from vastskyd.model.cluster.serving import Serving
-from vastskyd.model.cluster.stores import StorePart
 
 
 @pytest.mark.parametrize(("age_s", "deferred"), [(0.0, Phase.SCHEDULES), (FIRST_CONTACT_S, None)])

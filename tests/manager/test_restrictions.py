@@ -16,10 +16,10 @@ from vastskyd.model.api.classification import CLASSES
 from vastskyd.model.api.methods import ADMIN_METHODS
 from vastskyd.model.cluster.backups import BackupAccess, BackupTask, Operation, Origin, Work
 from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT
+from vastskyd.model.cluster.objects.stores import INDEX, KeyPair, StorePart, StoreSettings
 from vastskyd.model.cluster.pools import Replacement
 from vastskyd.model.cluster.records import AttachmentState
 from vastskyd.model.cluster.serving import Serving
-from vastskyd.model.cluster.stores import INDEX, KeyPair, StorePart, StoreSettings
 from vastskyd.model.errors import BusyError, ConflictError, DeniedError, VastskyError
 from vastskyd.model.ids import JobId, VolumeId
 

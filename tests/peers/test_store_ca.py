@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from vastskyd.manager.features.objects.certificates import internal_pair, new_ca, tls_pair
-from vastskyd.model.cluster.stores import KeyPair
+from vastskyd.model.cluster.objects.stores import KeyPair
 from vastskyd.peers.store_ca import certify
 
 RECORDS = SimpleNamespace(the_cluster=lambda: SimpleNamespace(created_s=time.time()))

@@ -6,7 +6,7 @@ from typing import Any
 from tests.sim import runs, shapes
 from tests.sim.cluster import SimCluster
 from vastskyd.model.api import requests, views
-from vastskyd.model.cluster.object_services import ObjectService
+from vastskyd.model.cluster.objects.services import ObjectService
 from vastskyd.model.units import GIB, MIB
 from vastskyd.simulator.kernel.gateways import FakeGateways
 

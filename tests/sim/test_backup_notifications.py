@@ -4,7 +4,7 @@ from pathlib import Path
 
 from tests.sim.fixtures.administrator import Office
 from tests.sim.fixtures.hosts import skip
-from vastskyd.model.cluster.records import Severity
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.errors import NoSpaceError, UnreachableError
 from vastskyd.simulator import loop
 

@@ -29,7 +29,7 @@ from vastskyd.cli.notify import POLL_S
 from vastskyd.manager.rules.attachment.move_state import REFUSAL_PAUSE_S, RETRY_PAUSES_S
 from vastskyd.manager.rules.attachment.moves import STABLE_S
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.records import Severity
+from vastskyd.model.cluster.events import Severity
 from vastskyd.simulator.faults import Fault, FaultKind
 
 WARNINGS = requests.ListEvents(severity=Severity.WARNING, limit=1000)

@@ -10,7 +10,7 @@ from tests.sim.health import faults
 from tests.sim.shapes import simulated
 from vastskyd.model.api import requests
 from vastskyd.model.api.views import ClusterStatus, Problem, SubjectType
-from vastskyd.model.cluster.records import Severity
+from vastskyd.model.cluster.events import Severity
 
 
 async def problems(cluster: SimCluster) -> list[Problem]:

@@ -23,8 +23,7 @@ from vastskyd.head.services import restarts
 from vastskyd.head.volume_services import VolumeServices
 from vastskyd.manager.rules.attachment import services
 from vastskyd.model.api import requests, views
-from vastskyd.model.cluster.events import Event
-from vastskyd.model.cluster.records import Severity
+from vastskyd.model.cluster.events import Event, Severity
 
 APART_S = 70.0
 

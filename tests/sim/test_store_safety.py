@@ -21,7 +21,7 @@ from tests.sim.stores import (
 from vastskyd.head.volume_server import VolumeServer
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import Job, JobState
-from vastskyd.model.cluster.object_services import ObjectService
+from vastskyd.model.cluster.objects.services import ObjectService
 from vastskyd.model.errors import BusyError, DeviceError, UnreachableError
 from vastskyd.model.state.desired_state import VolumeSpec
 from vastskyd.model.units import GIB

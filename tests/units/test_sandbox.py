@@ -12,7 +12,7 @@ import pytest
 from tests.requirements import require_program, require_root
 from tests.units.unit_fixtures import UNITS
 from vastskyd.config.settings import Config
-from vastskyd.model.cluster.object_services import OBJECTS_USER
+from vastskyd.model.cluster.objects.services import OBJECTS_USER
 from vastskyd.node.bootstrap import ca_directory, database, tls_directory
 from vastskyd.peers.ca import CA_CERT, DH_PARAMETERS, NODE_CERT, NODE_KEY
 from vastskyd.store import identity_file

@@ -2,9 +2,9 @@
 
 from tools.mutants.mutant import mutant
 
-_AGENTS = "vastskyd/kernel/fence_agents.py"
-_OPTIONS = "vastskyd/kernel/fence_options.py"
-_SECRETS = "vastskyd/kernel/fence_secrets.py"
+_AGENTS = "vastskyd/kernel/fence/agents.py"
+_OPTIONS = "vastskyd/kernel/fence/options.py"
+_SECRETS = "vastskyd/kernel/fence/secret_options.py"
 _TESTS = "tests/kernel/test_fence_agents.py"
 
 MUTANTS = (

@@ -6,8 +6,7 @@ from dataclasses import dataclass, field
 
 from vastskyd.model.api.problems import ProblemKind
 from vastskyd.model.api.views import Problem, SubjectType
-from vastskyd.model.cluster.events import Event
-from vastskyd.model.cluster.records import Severity
+from vastskyd.model.cluster.events import Event, Severity
 
 Key = tuple[str, str]
 """The kind of a problem or an event, and its `cause` or else its subject."""

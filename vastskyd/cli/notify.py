@@ -16,8 +16,7 @@ from vastskyd.cli.output.text import cell, say
 from vastskyd.cli.time_limit import run_timeout
 from vastskyd.model.api import requests, views
 from vastskyd.model.api.problems import ProblemKind
-from vastskyd.model.cluster.events import Event
-from vastskyd.model.cluster.records import Severity
+from vastskyd.model.cluster.events import Event, Severity
 from vastskyd.model.errors import FailedError, InvalidError, VastskyError
 
 POLL_S = 10.0

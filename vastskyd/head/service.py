@@ -58,7 +58,7 @@ from vastskyd.head.withheld import Withheld
 from vastskyd.model.api.requests import ListChanges
 from vastskyd.model.api.views import ChangeList, VolumeView
 from vastskyd.model.changes import without
-from vastskyd.model.cluster.object_services import GatewayReport
+from vastskyd.model.cluster.objects.services import GatewayReport
 from vastskyd.model.device_names import LegName
 from vastskyd.model.errors import NotFoundError
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId

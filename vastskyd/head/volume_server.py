@@ -19,7 +19,7 @@ from vastskyd.head.services.followers import (
 )
 from vastskyd.head.volume_services import VolumeServices, retry_delay_s
 from vastskyd.model.changes import by_id, without
-from vastskyd.model.cluster.object_services import GatewayReport
+from vastskyd.model.cluster.objects.services import GatewayReport
 from vastskyd.model.cluster.serving import Share
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.state.desired_state import HeadDesiredState, VolumeSpec

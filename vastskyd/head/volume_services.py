@@ -19,8 +19,8 @@ from vastskyd.head.planning.serving import (
     only_mounted,
 )
 from vastskyd.head.services.restarts import RecentRestarts
-from vastskyd.model.cluster.object_services import GatewayReport
-from vastskyd.model.cluster.stores import foreign_cause
+from vastskyd.model.cluster.objects.services import GatewayReport
+from vastskyd.model.cluster.objects.stores import foreign_cause
 from vastskyd.model.errors import TEXT_LENGTH_MAX, BusyError, LateError, VastskyError
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.state.service_report import SLOW_START_S, ServiceReport

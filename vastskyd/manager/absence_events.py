@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import msgspec
 
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.model.cluster.records import Severity
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.ids import NodeId
 
 # A shorter absence, as during a restart of vastskyd, is not worth an event.

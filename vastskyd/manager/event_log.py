@@ -2,8 +2,7 @@
 
 import logging
 
-from vastskyd.model.cluster.events import Event
-from vastskyd.model.cluster.records import Severity
+from vastskyd.model.cluster.events import Event, Severity
 
 log = logging.getLogger(__name__)
 

@@ -16,7 +16,7 @@ from vastskyd.manager.rules.hosts.certificates import note_certificates, revoke_
 from vastskyd.manager.state.access import access_of
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import PlanningContext, Policy
-from vastskyd.manager.state.former_managers import old_manager_caution
+from vastskyd.manager.state.managers.former import old_manager_caution
 from vastskyd.manager.state.node_status import NodeStatus, NodeStatuses
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.identity import Identity

@@ -5,9 +5,9 @@ from msgspec.structs import replace
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.ages import with_term
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.identity import ManagerHost
 from vastskyd.model.cluster.manager_records import Generation
-from vastskyd.model.cluster.records import Severity
 from vastskyd.model.ids import NodeId
 
 

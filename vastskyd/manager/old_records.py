@@ -58,6 +58,16 @@ def restored(database: DatabaseFile, cluster: ClusterId, manager: NodeId) -> Clu
     return found
 
 
+def missing_ca(records: ClusterState | None, issuer: Issuer) -> str:
+    """Returns why a manager with these records cannot issue certificates; empty if it can."""
+    if records is not None and not records.authority:
+        try:
+            issuer.ca_pem()
+        except VastskyError as error:
+            return f"{error.message} ({error.hint})"
+    return ""
+
+
 def check_ca(known: ClusterState, issuer: Issuer, node: NodeId) -> None:
     """Refuses to continue alone without the CA. No host could join, and returning managers that
     have it would give up their role."""

@@ -24,8 +24,8 @@ from vastskyd.manager.rebuild.stale_volumes import (
 from vastskyd.manager.rebuild.volumes import Rebuilt, rebuild
 from vastskyd.manager.state.access import access_of
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
-from vastskyd.manager.state.former_managers import outsiders
 from vastskyd.manager.state.lost_legs import doubtful_heads, lost_mirrors, was_not_found
+from vastskyd.manager.state.managers.former import outsiders
 from vastskyd.model.api import requests
 from vastskyd.model.api import views as answers
 from vastskyd.model.api.problems import ProblemKind

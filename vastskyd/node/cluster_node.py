@@ -20,7 +20,7 @@ from vastskyd.model.cluster.histories import latest
 from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.cluster.keys import id_of_key
 from vastskyd.model.cluster.maintenance import is_departing
-from vastskyd.model.cluster.object_services import GatewayReport
+from vastskyd.model.cluster.objects.services import GatewayReport
 from vastskyd.model.cluster.pairs import no_standby_error
 from vastskyd.model.cluster.records import Node, Role
 from vastskyd.model.errors import (
@@ -37,10 +37,10 @@ from vastskyd.model.protocol.host_inventory import HostInventory
 from vastskyd.model.record import Record
 from vastskyd.model.state.desired_state import NodeDesiredState
 from vastskyd.node.agent import NodeAgent
-from vastskyd.node.former_records import FormerRecords
 from vastskyd.node.joining.history_exchange import HistoryExchange
 from vastskyd.node.manager_client import NO_MANAGER, ManagerClient
 from vastskyd.node.managers import ControlRoutes, Managers, with_managers
+from vastskyd.node.pair.former_records import FormerRecords
 from vastskyd.node.peers_with_self import PathRequest, PeersWithSelf
 from vastskyd.node.shutdown.departure import Departure
 from vastskyd.node.shutdown.dependent_heads import DependentHeads
@@ -62,7 +62,7 @@ from vastskyd.storage.wiper import WIPE_CHUNK_BYTES
 if TYPE_CHECKING:
     from vastskyd.manager.certificates import ClusterCa
     from vastskyd.manager.leadership.supervisor import ManagerSupervisor
-    from vastskyd.node.pair_role import PairRole
+    from vastskyd.node.pair.role import PairRole
 
 _Changed = Callable[[NodeId, bool], None]
 _Around = Callable[[Handler, _Changed], tuple[Handler, _Changed]]
@@ -191,7 +191,7 @@ class ClusterNode:
         if not self.identity.is_in_pair:
             ports.pair.files.discard()
             return None
-        from vastskyd.node.pair_role import PairRole  # noqa: PLC0415 - slow to load
+        from vastskyd.node.pair.role import PairRole  # noqa: PLC0415 - slow to load
 
         return PairRole(
             self.identity, ports.pair, ports.kernel, self._peers, ports.clock, self._knows_later

@@ -24,11 +24,8 @@ from vastskyd.metrics.service import metrics_listener
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.cluster.records import Role
-from vastskyd.model.device_names import volume_dm_name
 from vastskyd.model.errors import (
-    BusyError,
     ConflictError,
-    DeviceError,
     InvalidError,
     RemovedError,
     UnreachableError,
@@ -46,6 +43,7 @@ from vastskyd.node.desired_state_file import DesiredStateFile
 from vastskyd.node.export_certificates import ServerCertificates
 from vastskyd.node.joining import from_disks, rejoin
 from vastskyd.node.joining.first_boot import join_with_credential
+from vastskyd.node.joining.foreign_volumes import refuse_foreign_volumes
 from vastskyd.node.kernel import HostKernel
 from vastskyd.node.manager_client import across_restarts, with_key
 from vastskyd.node.manager_storage import ManagerStorage, delete_unneeded_secrets
@@ -511,7 +509,7 @@ class Host:
                 records = None if manager is None else manager.records
                 nodes = 0 if records is None else len(records.nodes)
                 raise bootstrap.already_member_error(self._config, self._identity, nodes)
-            await self._refuse_foreign_volumes()
+            await refuse_foreign_volumes(HostKernel(self._calls, Path("/nonexistent")))
             entered = await act()
             if dry_run:
                 return entered
@@ -519,25 +517,6 @@ class Host:
             self._has_identity.set()
             self._view_changed.set()
         return entered
-
-    async def _refuse_foreign_volumes(self) -> None:
-        """Raises BusyError if volumes of another cluster are attached here: the head role would
-        remove them, even while in use."""
-        kernel = HostKernel(self._calls, Path("/nonexistent"))
-        try:
-            devices = await kernel.dm.devices()
-        except DeviceError as error:
-            log.debug("assuming that no volumes are attached: %s", error.message)
-            return
-        finally:
-            kernel.close()
-        there = [each.name for each in devices if each.name.startswith(volume_dm_name(""))]
-        if there:
-            raise BusyError(
-                f"volumes of this host's previous cluster are still attached: {', '.join(there)}",
-                hint="if its state directory was lost, restore it; otherwise unmount them, stop"
-                " vastskyd, and deactivate them with `vastskyd --let-go`",
-            )
 
     def _join_config(self) -> Config:
         """Returns the latest configuration, but with the directories that are in use."""

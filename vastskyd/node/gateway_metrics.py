@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 from typing import Final
 
-from vastskyd.model.cluster.object_services import GatewayReport
-from vastskyd.model.cluster.stores import INDEX
+from vastskyd.model.cluster.objects.services import GatewayReport
+from vastskyd.model.cluster.objects.stores import INDEX
 from vastskyd.model.metrics import SERIES_MAX, Family, Metric, Steps
 from vastskyd.ports.volume_target import ServedVolume
 

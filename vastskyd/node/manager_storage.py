@@ -110,7 +110,7 @@ class ManagerStorage:
 
 
 def _fence_agents(config: Config, node: NodeId) -> FenceAgents:
-    from vastskyd.kernel.fence_agents import FenceAgentUnits  # noqa: PLC0415 - only pairs need it
+    from vastskyd.kernel.fence.agents import FenceAgentUnits  # noqa: PLC0415 - only pairs need it
 
     return FenceAgentUnits(config.runtime_path, node)
 

@@ -7,7 +7,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from vastskyd.model.cluster.stores import CertificateOrder, KeyPair
+from vastskyd.model.cluster.objects.stores import CertificateOrder, KeyPair
 from vastskyd.model.protocol.certificates import Validity
 from vastskyd.peers import ca
 

@@ -10,7 +10,7 @@ from typing import Protocol
 import msgspec
 
 from vastskyd.model.api.views.shares import ShareSession
-from vastskyd.model.cluster.object_services import GatewayReport, LocatedVersion, ObjectService
+from vastskyd.model.cluster.objects.services import GatewayReport, LocatedVersion, ObjectService
 from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.errors import DeviceError
 from vastskyd.model.ids import VolumeId

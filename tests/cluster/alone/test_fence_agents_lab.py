@@ -18,7 +18,7 @@ POWER = "/root/power"  # vastskyd cannot see this directory
 SECRET = "not-for-the-journal"
 CALL = """
 import asyncio, json, pathlib, sys
-from vastskyd.kernel.fence_agents import FenceAgentUnits
+from vastskyd.kernel.fence.agents import FenceAgentUnits
 from vastskyd.model.cluster.pairs import FenceDevice
 from vastskyd.model.errors import VastskyError
 

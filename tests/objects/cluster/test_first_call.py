@@ -14,8 +14,8 @@ from tests.waiting import HANG_LIMIT_S
 from vastskyd.cli.commands.objects.key import new_key_id, new_secret
 from vastskyd.cli.output.objects import show_access
 from vastskyd.model.api.views import StoreAccess
-from vastskyd.model.cluster.object_services import GatewayKey, TlsIdentity
-from vastskyd.model.cluster.stores import CertificateOrder
+from vastskyd.model.cluster.objects.services import GatewayKey, TlsIdentity
+from vastskyd.model.cluster.objects.stores import CertificateOrder
 from vastskyd.peers.store_ca import certify
 
 pytestmark = pytest.mark.long

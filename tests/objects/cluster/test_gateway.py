@@ -23,8 +23,8 @@ from tools.cluster import s3_client
 from tools.cluster.checks import CheckError
 from tools.releases.history import ROOT, python_of
 from vastskyd.manager.features.objects.certificates import internal_pair, new_ca, tls_pair
-from vastskyd.model.cluster.object_services import GatewayKey, SpreadService, TlsIdentity
-from vastskyd.model.cluster.stores import CertificateOrder
+from vastskyd.model.cluster.objects.services import GatewayKey, SpreadService, TlsIdentity
+from vastskyd.model.cluster.objects.stores import CertificateOrder
 from vastskyd.model.errors import DeviceError, NotFoundError
 from vastskyd.model.protocol.object_units import GATEWAY_LOADING_FILE
 from vastskyd.objects.index.database import now_ms

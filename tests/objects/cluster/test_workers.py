@@ -15,7 +15,7 @@ from tests.objects.gateways import SMALL, STREAMED, payload
 from tests.samples import require_history
 from tests.waiting import HANG_LIMIT_S, block_until, has_exited
 from tools.bench.objects import load
-from vastskyd.model.cluster.object_services import SETS_MAX, GatewayKey, ObjectService, TlsIdentity
+from vastskyd.model.cluster.objects.services import SETS_MAX, GatewayKey, ObjectService, TlsIdentity
 from vastskyd.model.protocol import object_units
 from vastskyd.model.protocol.object_units import ControlReply
 from vastskyd.objects.cluster import index, workers

@@ -19,7 +19,7 @@ from tests.objects.postgres import find_programs
 from tests.objects.program.process import ENVIRONMENT
 from tests.waiting import HANG_LIMIT_S, block_until, has_exited
 from tools.releases.history import ROOT, python_of, source_tree
-from vastskyd.model.cluster.object_services import (
+from vastskyd.model.cluster.objects.services import (
     GatewayConfig,
     GatewayKey,
     ObjectService,

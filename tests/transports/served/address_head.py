@@ -12,7 +12,7 @@ from unittest.mock import AsyncMock
 from msgspec.structs import replace
 
 from tests.transports.serving_fixtures import ID, ISCSI, ON_HOST, SERVING, Host
-from vastskyd.model.cluster.object_services import ObjectService, TlsIdentity
+from vastskyd.model.cluster.objects.services import ObjectService, TlsIdentity
 from vastskyd.transports.served import objects, plan
 from vastskyd.transports.served.target import ServedVolumes
 

@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from tests.transports.serving_fixtures import ID, SERVING, Host
-from vastskyd.model.cluster.object_services import (
+from vastskyd.model.cluster.objects.services import (
     GatewayConfig,
     GatewayKey,
     GatewayReport,

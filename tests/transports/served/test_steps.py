@@ -20,8 +20,8 @@ from tests.transports.served.step_fixtures import MOUNT, NETNS, Head
 from tests.transports.serving_fixtures import ID, ISCSI, ON_HOST, SERVICE, SHARE
 from tests.units.unit_fixtures import UNITS
 from vastskyd.kernel.devicemapper.crypt import LinuxCrypt
+from vastskyd.model.cluster.objects.stores import StorePart, foreign_cause
 from vastskyd.model.cluster.serving import Domain, Mount, Share
-from vastskyd.model.cluster.stores import StorePart, foreign_cause
 from vastskyd.model.join_file import secret_of
 from vastskyd.model.units import MIB
 from vastskyd.ports.volume_target import PreviousVersion

@@ -21,7 +21,7 @@ from tools.bench.objects import load
 from tools.bench.objects.load import BUCKET, KEY_ID, LIMIT_S, SECRET, Request, Signer, Workload
 from tools.bench.objects.servers import Server, cpu_s
 from tools.bench.rounds import ratios
-from vastskyd.model.cluster.object_services import GatewayKey
+from vastskyd.model.cluster.objects.services import GatewayKey
 from vastskyd.model.units import MIB
 from vastskyd.transports.served import objects
 

@@ -14,8 +14,7 @@ from vastskyd.cli.outcome import wants_json
 from vastskyd.cli.output.text import cell, format_time, heading, paint, print_json, say
 from vastskyd.cli.output.wrap import width
 from vastskyd.model.api import requests, views
-from vastskyd.model.cluster.events import Event
-from vastskyd.model.cluster.records import Severity
+from vastskyd.model.cluster.events import Event, Severity
 from vastskyd.model.errors import UnreachableError
 
 INTERVAL_S = 1.0

@@ -7,8 +7,8 @@ import click
 from vastskyd.cli.output.table import Column, print_table
 from vastskyd.cli.output.text import cell, format_time, paint, print_list, print_properties, say
 from vastskyd.model.api import views
+from vastskyd.model.cluster.objects.stores import INDEX
 from vastskyd.model.cluster.serving import ServiceState
-from vastskyd.model.cluster.stores import INDEX
 from vastskyd.model.units import format_size
 
 _STORE_COLUMNS = (

@@ -4,7 +4,7 @@ import msgspec
 
 from vastskyd.head.planning.observed import ObservedDevices, kernel_name
 from vastskyd.head.planning.pools import is_on_pool
-from vastskyd.model.cluster.object_services import GatewayReport
+from vastskyd.model.cluster.objects.services import GatewayReport
 from vastskyd.model.cluster.serving import Serving, Share
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.state.desired_state import VolumeSpec

@@ -19,10 +19,10 @@ from vastskyd.model.cluster.backups import BackupSchedule, BackupTarget
 from vastskyd.model.cluster.disks import Disk
 from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT
 from vastskyd.model.cluster.layouts import LAYOUTS
+from vastskyd.model.cluster.objects.stores import StoreSettings
 from vastskyd.model.cluster.policies import VolumePolicy
 from vastskyd.model.cluster.records import CacheMode, Cluster, Node, Volume
 from vastskyd.model.cluster.serving import Domain, Serving
-from vastskyd.model.cluster.stores import StoreSettings
 from vastskyd.model.join_file import account_of
 from vastskyd.model.record import Record
 from vastskyd.model.times import format_interval

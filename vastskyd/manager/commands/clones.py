@@ -36,11 +36,12 @@ from vastskyd.manager.state.support import check_hosts, check_online_hosts
 from vastskyd.manager.state.volumes import check_name_free, new_volume
 from vastskyd.model.api.requests import CloneVolume
 from vastskyd.model.clone_sources import source_disk
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.labels import changed_labels
 from vastskyd.model.cluster.layouts import LAYOUTS, needs_alignment_check
 from vastskyd.model.cluster.pools import CLONES_MAX, Pool
-from vastskyd.model.cluster.records import DEFAULT_LAYOUT, Role, Severity, Volume, VolumeState
+from vastskyd.model.cluster.records import DEFAULT_LAYOUT, Role, Volume, VolumeState
 from vastskyd.model.cluster.volume_settings import INHERITED, values_of
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import volume_name

@@ -36,6 +36,7 @@ from vastskyd.manager.state.support import (
 )
 from vastskyd.manager.state.volumes import check_created
 from vastskyd.model.api.requests import DiscardKeptLegs, SetCopies, SetLayout
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS, uses_parity
 from vastskyd.model.cluster.records import (
@@ -45,7 +46,6 @@ from vastskyd.model.cluster.records import (
     Layout,
     LegState,
     Segment,
-    Severity,
     Volume,
 )
 from vastskyd.model.errors import ConflictError, InvalidError, NoSpaceError, UnreachableError

@@ -20,8 +20,9 @@ from vastskyd.manager.state.lost_legs import lost_with
 from vastskyd.manager.state.node_status import unreachable_hint
 from vastskyd.model.api.requests import EnrolDisk, RetireDisk, SetSmartIgnored
 from vastskyd.model.cluster.disks import Disk, DiskState
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job, JobKind
-from vastskyd.model.cluster.records import Role, Severity
+from vastskyd.model.cluster.records import Role
 from vastskyd.model.disk_selection import FROM_DISKS
 from vastskyd.model.errors import ConflictError, ExistsError, NotFoundError, UnreachableError
 from vastskyd.model.ids import DiskId

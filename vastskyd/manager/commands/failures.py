@@ -8,7 +8,7 @@ from vastskyd.manager.rules.hosts.disk_health import follow_report
 from vastskyd.manager.state.context import PlanningContext, disk_name, find_disk
 from vastskyd.model.api.requests import FailDisk, FailNode
 from vastskyd.model.cluster.disks import SERVING
-from vastskyd.model.cluster.records import Severity
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.errors import TEXT_LENGTH_MAX, ConflictError
 
 _UNNAMED = "no reason was given"

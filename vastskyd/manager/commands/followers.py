@@ -8,8 +8,9 @@ from vastskyd.manager.state.groups.combinations import group_error, main_name
 from vastskyd.manager.state.groups.members import destination_of, main_of
 from vastskyd.manager.state.support import check_cluster
 from vastskyd.model.api import requests
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.pools import GROUP_MAX
-from vastskyd.model.cluster.records import Severity, Volume
+from vastskyd.model.cluster.records import Volume
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.state.capabilities import Capability
 

@@ -12,8 +12,9 @@ from vastskyd.manager.state.extension import CANCELLED
 from vastskyd.manager.state.pools import is_growing
 from vastskyd.manager.state.uses import has_devices
 from vastskyd.model.api.requests import CancelJob, ResumeNode
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import KINDS, Job, JobState
-from vastskyd.model.cluster.records import AttachmentState, Severity, Volume
+from vastskyd.model.cluster.records import AttachmentState, Volume
 from vastskyd.model.errors import CancelledError, ConflictError
 from vastskyd.model.ids import NodeId, VolumeId
 

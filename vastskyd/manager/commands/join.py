@@ -12,11 +12,12 @@ from vastskyd.manager.rules.hosts.managers import (
 )
 from vastskyd.manager.rules.hosts.revocation import revoke_key
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.former_managers import note_departure
+from vastskyd.manager.state.managers.former import note_departure
 from vastskyd.model.api.requests import CreateToken, Token
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.manager_records import STORAGE_ONLY, JoinSecret
 from vastskyd.model.cluster.network import ADDRESSES_MAX, free_export_port
-from vastskyd.model.cluster.records import JOINING_ROLES, Node, Role, Severity
+from vastskyd.model.cluster.records import JOINING_ROLES, Node, Role
 from vastskyd.model.errors import (
     ConflictError,
     DeniedError,

@@ -2,8 +2,9 @@
 
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.requests import SetKey
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.keys import CHOOSE_HINT, is_key_id, load_hint
-from vastskyd.model.cluster.records import Severity, Volume
+from vastskyd.model.cluster.records import Volume
 from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.ids import NodeId
 

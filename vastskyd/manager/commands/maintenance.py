@@ -10,6 +10,7 @@ from vastskyd.manager.state.absences import is_released, stopped_nodes
 from vastskyd.manager.state.context import NotYetError, PlanningContext
 from vastskyd.manager.state.first_reports import awaited_hosts
 from vastskyd.model.api.requests import MaintainNode, ResumeNode, StopCluster
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.maintenance import (
     DEPARTURE_S,
@@ -18,7 +19,7 @@ from vastskyd.model.cluster.maintenance import (
     Maintenance,
     is_departing,
 )
-from vastskyd.model.cluster.records import Node, Severity
+from vastskyd.model.cluster.records import Node
 from vastskyd.model.errors import CancelledError, ConflictError, InvalidError
 from vastskyd.model.times import format_duration
 

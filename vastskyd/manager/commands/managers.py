@@ -14,12 +14,13 @@ from vastskyd.manager.rules.hosts.managers import (
     with_enough_hosts,
 )
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.former_managers import former_managers
+from vastskyd.manager.state.managers.former import former_managers
 from vastskyd.manager.state.support import check_new_managers
 from vastskyd.model.api.requests import SetManagers
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.manager_records import KeptCa
-from vastskyd.model.cluster.records import Cluster, Severity
+from vastskyd.model.cluster.records import Cluster
 from vastskyd.model.errors import TEXT_LENGTH_MAX, CancelledError, ConflictError, InvalidError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.manager_role import with_manager_role

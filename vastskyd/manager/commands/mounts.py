@@ -12,7 +12,8 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.services import service_report, service_state
 from vastskyd.manager.state.support import check_cluster, hosts_without
 from vastskyd.model.api.requests import ServeMount
-from vastskyd.model.cluster.records import Severity, Volume
+from vastskyd.model.cluster.events import Severity
+from vastskyd.model.cluster.records import Volume
 from vastskyd.model.cluster.serving import (
     UNITS_MAX,
     Mount,

@@ -13,8 +13,9 @@ from vastskyd.manager.rules.hosts.maintenance import keep_on
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.uses import is_ending, live_uses, with_first_use
 from vastskyd.model.api.requests import MoveVolume
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job, JobKind
-from vastskyd.model.cluster.records import Attachment, AttachmentState, Node, Severity, Volume
+from vastskyd.model.cluster.records import Attachment, AttachmentState, Node, Volume
 from vastskyd.model.errors import BusyError, ConflictError, UnreachableError
 from vastskyd.model.move_history import MoveHistory
 

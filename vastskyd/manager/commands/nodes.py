@@ -13,7 +13,7 @@ from vastskyd.manager.rules.hosts.nodes import remove
 from vastskyd.manager.rules.hosts.revocation import revoke_key
 from vastskyd.manager.state.absences import waiting_for_nodes
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.former_managers import exposure_warnings, note_departure
+from vastskyd.manager.state.managers.former import exposure_warnings, note_departure
 from vastskyd.manager.state.node_status import unreachable_hint
 from vastskyd.manager.state.support import check_reported
 from vastskyd.manager.state.waits import Waiting
@@ -24,10 +24,11 @@ from vastskyd.model.api.requests import (
     SetNode,
     SetStorageTrust,
 )
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.identity import leave_command
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.keys import SECRET_DIGITS
-from vastskyd.model.cluster.records import COPIES_MAX, Role, Severity
+from vastskyd.model.cluster.records import COPIES_MAX, Role
 from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.ids import NodeId, check_rack
 

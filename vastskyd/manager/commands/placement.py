@@ -9,9 +9,10 @@ from vastskyd.manager.state.space.disk_classes import check_class, is_outside_cl
 from vastskyd.manager.state.space.leg_placement import host_shortage
 from vastskyd.manager.state.space.new_segments import suitable
 from vastskyd.model.api.requests import Rebalance, SetDiskClass, SetVolumeClass
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
-from vastskyd.model.cluster.records import Severity, Volume
+from vastskyd.model.cluster.records import Volume
 from vastskyd.model.errors import ConflictError, NoSpaceError
 from vastskyd.model.ids import class_name
 

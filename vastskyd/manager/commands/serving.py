@@ -10,8 +10,9 @@ from vastskyd.manager.commands.uses import check_not_shared_and_served
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.requests import ServeVolume, StopServing
 from vastskyd.model.api.views import ServedAt
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.network import SERVED_PORT, with_port
-from vastskyd.model.cluster.records import Severity, Volume
+from vastskyd.model.cluster.records import Volume
 from vastskyd.model.cluster.serving import ServiceKind, Serving
 from vastskyd.model.device_names import served_target
 from vastskyd.model.errors import ConflictError, InvalidError

@@ -19,9 +19,10 @@ from vastskyd.manager.state.space.sector_sizes import differing_disks, sector_by
 from vastskyd.manager.state.support import check_heads, check_support
 from vastskyd.manager.state.volumes import check_detached, check_name_free
 from vastskyd.model.api import requests
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.labels import changed_labels
-from vastskyd.model.cluster.records import Role, Severity, Volume
+from vastskyd.model.cluster.records import Role, Volume
 from vastskyd.model.cluster.volume_settings import values_of
 from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.ids import ANY_HEAD, NodeId, volume_name

@@ -38,6 +38,7 @@ from vastskyd.model.api.requests import (
     RollBackVolume,
     SetSnapshotSchedule,
 )
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT
 from vastskyd.model.cluster.pools import (
@@ -48,7 +49,7 @@ from vastskyd.model.cluster.pools import (
     SnapshotSchedule,
     StepKind,
 )
-from vastskyd.model.cluster.records import AttachmentState, Severity, Volume
+from vastskyd.model.cluster.records import AttachmentState, Volume
 from vastskyd.model.errors import (
     BusyError,
     ConflictError,

@@ -7,8 +7,9 @@ from vastskyd.manager.rules.attachment.uses import withdraw_use
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.uses import live_uses, revoked_users, use_on, with_state, with_use
 from vastskyd.model.api.requests import AttachVolume
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job, JobKind
-from vastskyd.model.cluster.records import Attachment, AttachmentState, Severity, Volume
+from vastskyd.model.cluster.records import Attachment, AttachmentState, Volume
 from vastskyd.model.cluster.uses import USERS_MAX, UseState
 from vastskyd.model.errors import BusyError, ConflictError
 from vastskyd.model.ids import NodeId

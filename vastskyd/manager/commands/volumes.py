@@ -60,11 +60,12 @@ from vastskyd.model.api.requests import (
     FailoverVolume,
     ScrubVolume,
 )
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.keys import header_bytes
 from vastskyd.model.cluster.labels import changed_labels
 from vastskyd.model.cluster.layouts import LAYOUTS, needs_alignment_check
-from vastskyd.model.cluster.records import Attachment, AttachmentState, Node, Role, Severity, Volume
+from vastskyd.model.cluster.records import Attachment, AttachmentState, Node, Role, Volume
 from vastskyd.model.errors import BusyError, ConflictError, UnreachableError
 from vastskyd.model.ids import NodeId, volume_name
 from vastskyd.model.state.capabilities import needs_reported_hosts

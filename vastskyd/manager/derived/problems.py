@@ -54,7 +54,6 @@ from vastskyd.manager.state.context import (
     segment_name,
 )
 from vastskyd.manager.state.encryption import locked_volumes
-from vastskyd.manager.state.former_managers import exposure_warnings, old_manager_caution
 from vastskyd.manager.state.groups.heads import name_to_move
 from vastskyd.manager.state.kept_legs import (
     discard_command,
@@ -64,6 +63,7 @@ from vastskyd.manager.state.kept_legs import (
 )
 from vastskyd.manager.state.leg_status import reachable
 from vastskyd.manager.state.lost_legs import stale_head_caution
+from vastskyd.manager.state.managers.former import exposure_warnings, old_manager_caution
 from vastskyd.manager.state.node_status import NodeStatus, route_faults, unreachable_hint
 from vastskyd.manager.state.services import service_report
 from vastskyd.manager.state.space import sector_sizes
@@ -73,10 +73,11 @@ from vastskyd.manager.state.space.shortage import join_names, list_names
 from vastskyd.model.api.problems import ProblemKind
 from vastskyd.model.api.views import WORST_MAX, Problem, SubjectType
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState, ExtentState
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.keys import load_hint
 from vastskyd.model.cluster.layouts import UNSAFE_TRANSPORT, has_unsafe_transport
 from vastskyd.model.cluster.maintenance import SHUTDOWN_S
-from vastskyd.model.cluster.records import FailureDomain, Node, Severity, Volume
+from vastskyd.model.cluster.records import FailureDomain, Node, Volume
 from vastskyd.model.protocol.levels import OLDEST_RELEASE
 from vastskyd.model.state.capabilities import ALIGNMENT_FAULT, ALIGNMENT_HINT, Capability
 from vastskyd.model.state.member_report import MemberCondition

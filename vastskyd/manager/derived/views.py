@@ -46,7 +46,7 @@ from vastskyd.manager.state.context import (
     placement_policy,
 )
 from vastskyd.manager.state.encryption import allows_transport
-from vastskyd.manager.state.pairs import copy_condition
+from vastskyd.manager.state.managers.pair import copy_condition
 from vastskyd.manager.state.services import service_state
 from vastskyd.manager.state.space.capacity import explain_volume
 from vastskyd.manager.state.space.disk_classes import check_class
@@ -86,9 +86,10 @@ from vastskyd.model.api.views import (
     VolumeHealths,
 )
 from vastskyd.model.cluster.disks import Disk, DiskState, ExtentState
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.cluster.layouts import LAYOUTS
-from vastskyd.model.cluster.records import Node, Severity, Transport
+from vastskyd.model.cluster.records import Node, Transport
 from vastskyd.model.disk_selection import kernel_path
 from vastskyd.model.errors import NotFoundError
 from vastskyd.model.ids import JobId, NodeId

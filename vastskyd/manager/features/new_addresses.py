@@ -10,7 +10,8 @@ from vastskyd.manager.commands.join import Issuer
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api import requests
 from vastskyd.model.api.new_addresses import WITH_ADDRESS
-from vastskyd.model.cluster.records import Role, Severity, Volume
+from vastskyd.model.cluster.events import Severity
+from vastskyd.model.cluster.records import Role, Volume
 from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.errors import AddressInUseError, UnreachableError, VastskyError
 from vastskyd.model.ids import NodeId

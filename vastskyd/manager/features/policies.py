@@ -20,9 +20,10 @@ from vastskyd.model import errors
 from vastskyd.model.api import requests as r
 from vastskyd.model.api.problems import ProblemKind
 from vastskyd.model.api.views import PolicyList, Problem, VolumeView
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.labels import changed_labels, selectors
 from vastskyd.model.cluster.policies import NO_POLICY, PolicySetting, VolumePolicy
-from vastskyd.model.cluster.records import Role, Severity, Volume
+from vastskyd.model.cluster.records import Role, Volume
 from vastskyd.model.ids import ANY_HEAD, NodeId, class_name
 
 POLICIES_MAX = 64

@@ -315,7 +315,9 @@ class ManagerSupervisor:
         self._replaced.clear()
         self._ended.clear()
         self._saved.follow(self.records)
-        self._report_missing_ca()
+        self._watchdog.tell(
+            "issuing certificates", old_records.missing_ca(self.records, self._issuer)
+        )
         running = asyncio.create_task(self._run_service(self._current), name="manager's place")
         others = [
             asyncio.create_task(self._replaced.wait(), name="manager replaced"),
@@ -462,15 +464,6 @@ class ManagerSupervisor:
                     await self._without_majority(standby)
                 return bool(known.cluster) and access_of(known).trusts(peer)
         return True
-
-    def _report_missing_ca(self) -> None:
-        problem = ""
-        if self.records is not None and not self.records.authority:
-            try:
-                self._issuer.ca_pem()
-            except VastskyError as error:
-                problem = f"{error.message} ({error.hint})"
-        self._watchdog.tell("issuing certificates", problem)
 
     async def execute(self, request: Record) -> Record:
         """Answers any request of ADMIN_REQUESTS."""

@@ -10,7 +10,7 @@ from vastskyd.manager.rules.attachment.forced_attaches import note_examined
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.extension import Extension
-from vastskyd.manager.state.former_managers import former_managers
+from vastskyd.manager.state.managers.former import former_managers
 from vastskyd.model.cluster.disks import Disk, DiskState, ExtentState
 from vastskyd.model.cluster.manager_records import Access, Generation
 from vastskyd.model.cluster.network import free_export_port

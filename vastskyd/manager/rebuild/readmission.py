@@ -37,17 +37,11 @@ from vastskyd.manager.state.kept_legs import keep_last_copies, recovered_kept_at
 from vastskyd.manager.state.lost_legs import is_waiting
 from vastskyd.manager.state.split_brains import split_brain
 from vastskyd.model.cluster.disks import Disk, DiskState, Extent, ExtentState
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.histories import ForcedAttach, has_diverged
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.network import free_export_port
-from vastskyd.model.cluster.records import (
-    AttachmentState,
-    Leg,
-    LegState,
-    Segment,
-    Severity,
-    Volume,
-)
+from vastskyd.model.cluster.records import AttachmentState, Leg, LegState, Segment, Volume
 from vastskyd.model.cluster.volume_settings import with_amendments
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import DiskId, NodeId, VolumeId

@@ -19,10 +19,11 @@ from vastskyd.manager.state.leg_status import required_segments
 from vastskyd.manager.state.node_status import NodeStatuses
 from vastskyd.model.api.views import Takeover
 from vastskyd.model.cluster.disks import Disk, DiskState, ExtentState
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.histories import History, latest, next_history
 from vastskyd.model.cluster.manager_records import Generation
 from vastskyd.model.cluster.pairs import FenceDevice
-from vastskyd.model.cluster.records import Segment, Severity, Volume
+from vastskyd.model.cluster.records import Segment, Volume
 from vastskyd.model.errors import FailedError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.manager_role import with_manager_role

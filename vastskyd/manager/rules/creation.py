@@ -6,9 +6,10 @@ from vastskyd.manager.state.leg_status import volume_status
 from vastskyd.manager.state.space.new_segments import extent_bytes
 from vastskyd.manager.state.uses import use_status
 from vastskyd.model.cluster.disks import ExtentState
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
-from vastskyd.model.cluster.records import FailureDomain, Severity, Volume, VolumeState
+from vastskyd.model.cluster.records import FailureDomain, Volume, VolumeState
 from vastskyd.model.units import format_size
 
 

@@ -3,9 +3,10 @@
 import msgspec
 
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState, Trait, kinds_with
 from vastskyd.model.cluster.pools import StepKind
-from vastskyd.model.cluster.records import Severity, Volume
+from vastskyd.model.cluster.records import Volume
 from vastskyd.model.errors import BusyError, ConflictError, from_code
 
 _FORMER_CLONES_WAIT_S = 20.0

@@ -11,7 +11,7 @@ from vastskyd.manager.state.first_reports import (
     first_report_left_s,
     is_about_to_report,
 )
-from vastskyd.manager.state.former_managers import outsiders
+from vastskyd.manager.state.managers.former import outsiders
 from vastskyd.manager.state.space.placement import FreeSpace
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.manager.state.waits import Outage

@@ -1,13 +1,13 @@
 """Finds the sources of clones that are still being copied, and their state."""
 
 from vastskyd.manager.state.context import PlanningContext, segment_name
-from vastskyd.manager.state.former_managers import old_manager_caution
 from vastskyd.manager.state.leg_status import (
     is_readable,
     is_ready,
     required_segments,
     volume_status,
 )
+from vastskyd.manager.state.managers.former import old_manager_caution
 from vastskyd.manager.state.space.pool_growth import snapshot_error
 from vastskyd.model.clone_sources import source_volume
 from vastskyd.model.cluster.jobs import CLONE_JOBS

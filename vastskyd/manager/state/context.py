@@ -19,22 +19,14 @@ from vastskyd.manager.state.space.placement import (
 from vastskyd.manager.state.work_history import WorkHistory
 from vastskyd.model.clone_sources import source_volume
 from vastskyd.model.cluster.disks import EVACUATING, Disk, Extent, ExtentState
-from vastskyd.model.cluster.events import Event
+from vastskyd.model.cluster.events import Event, Severity
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.keys import header_bytes
 from vastskyd.model.cluster.layouts import LAYOUTS
+from vastskyd.model.cluster.objects.stores import CertificateOrder, KeyPair
 from vastskyd.model.cluster.parity import is_journal
-from vastskyd.model.cluster.records import (
-    FailureDomain,
-    Layout,
-    Leg,
-    LegState,
-    Segment,
-    Severity,
-    Volume,
-)
+from vastskyd.model.cluster.records import FailureDomain, Layout, Leg, LegState, Segment, Volume
 from vastskyd.model.cluster.smart import SmartLimits
-from vastskyd.model.cluster.stores import CertificateOrder, KeyPair
 from vastskyd.model.errors import (
     TEXT_LENGTH_MAX,
     ConflictError,

@@ -5,7 +5,6 @@ from collections.abc import Iterable
 from vastskyd.manager.state.absences import is_expected_back
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.context import PlanningContext, disk_name
-from vastskyd.manager.state.former_managers import old_manager_caution
 from vastskyd.manager.state.leg_status import (
     extent_status,
     is_outdated,
@@ -15,6 +14,7 @@ from vastskyd.manager.state.leg_status import (
     required_segments,
     volume_status,
 )
+from vastskyd.manager.state.managers.former import old_manager_caution
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState
 from vastskyd.model.cluster.parity import is_journal

@@ -9,7 +9,7 @@ from typing import Self
 
 import msgspec
 
-from vastskyd.model.cluster.records import Severity
+from vastskyd.model.cluster.events import Severity
 
 
 class Remedy(StrEnum):

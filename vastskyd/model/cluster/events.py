@@ -1,10 +1,16 @@
 """Defines the entries of the cluster's event log."""
 
 from collections.abc import Mapping
+from enum import StrEnum
 from typing import ClassVar
 
-from vastskyd.model.cluster.records import Severity
 from vastskyd.model.record import PointInTime, Record
+
+
+class Severity(StrEnum):
+    INFO = "info"
+    WARNING = "warning"
+    ERROR = "error"
 
 
 class Event(Record):

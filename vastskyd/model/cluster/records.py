@@ -15,12 +15,12 @@ from vastskyd.model.cluster.histories import ForcedAttach, History
 from vastskyd.model.cluster.keys import header_bytes
 from vastskyd.model.cluster.lost_ranges import LostRange, Salvage, SegmentHolders
 from vastskyd.model.cluster.maintenance import Maintenance
+from vastskyd.model.cluster.objects.stores import StoreSettings
 from vastskyd.model.cluster.parity import Parity, is_journal
 from vastskyd.model.cluster.policies import PolicySetting, VolumePolicy
 from vastskyd.model.cluster.pools import Pool, Replacement, SnapshotSchedule
 from vastskyd.model.cluster.scrubs import Scrub, ScrubResult
 from vastskyd.model.cluster.serving import Remount, Serving
-from vastskyd.model.cluster.stores import StoreSettings
 from vastskyd.model.cluster.uses import Use
 from vastskyd.model.ids import ClusterId, DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.move_history import MoveHistory
@@ -597,9 +597,3 @@ class Volume(SparseRecord):
         return msgspec.structs.replace(
             on, head=on.waiting_head, state=AttachmentState.FENCING, mending=False, then=None
         )
-
-
-class Severity(StrEnum):
-    INFO = "info"
-    WARNING = "warning"
-    ERROR = "error"

@@ -8,7 +8,7 @@ from enum import StrEnum
 from typing import ClassVar, Final
 
 from vastskyd.model.cluster.digests import digest_of
-from vastskyd.model.cluster.stores import StorePart
+from vastskyd.model.cluster.objects.stores import StorePart
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.mount_points import MOUNT_ROOT
 from vastskyd.model.record import PointInTime, Record, SparseRecord

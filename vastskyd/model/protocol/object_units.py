@@ -5,7 +5,7 @@ The units outlive an upgrade of vastskyd, so these records follow the usual comp
 
 from typing import Final
 
-from vastskyd.model.cluster.object_services import GatewayReport, LocatedVersion, ObjectService
+from vastskyd.model.cluster.objects.services import GatewayReport, LocatedVersion, ObjectService
 from vastskyd.model.record import SparseRecord
 
 # Below the volume's settings directory. The units can only read `service`.

@@ -14,7 +14,7 @@ from vastskyd.model.api.views.shares import ShareSessionList
 from vastskyd.model.cluster.backups import Work
 from vastskyd.model.cluster.histories import History
 from vastskyd.model.cluster.identity import ManagerHost
-from vastskyd.model.cluster.object_services import GatewayReport, LocatedVersion
+from vastskyd.model.cluster.objects.services import GatewayReport, LocatedVersion
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.ids import ClusterId, DiskId, ExtentId, NodeId, VolumeId

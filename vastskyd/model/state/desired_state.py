@@ -15,7 +15,7 @@ from vastskyd.model.cluster.histories import History
 from vastskyd.model.cluster.identity import ManagerHost
 from vastskyd.model.cluster.lost_ranges import SalvageOrder, SegmentHolders
 from vastskyd.model.cluster.maintenance import JointStage
-from vastskyd.model.cluster.object_services import ObjectService
+from vastskyd.model.cluster.objects.services import ObjectService
 from vastskyd.model.cluster.parity import Parity
 from vastskyd.model.cluster.pools import POOL_BLOCK_BYTES, GroupMember, Pool, PoolStep
 from vastskyd.model.cluster.records import (

@@ -20,7 +20,7 @@ from msgspec.structs import replace
 # Imported at the start, because a package upgrade replaces the modules under a running gateway.
 import vastskyd.objects.sets.remote
 import vastskyd.objects.sets.server  # noqa: F401
-from vastskyd.model.cluster.object_services import LOCATED_MAX, LocatedVersion
+from vastskyd.model.cluster.objects.services import LOCATED_MAX, LocatedVersion
 from vastskyd.model.protocol import object_units
 from vastskyd.model.protocol.object_units import ControlReply, ControlRequest, UnitSettings
 from vastskyd.objects import event_loop, gateway

@@ -8,7 +8,7 @@ from typing import Final
 
 from aiohttp import web
 
-from vastskyd.model.cluster.object_services import SETS_MAX, GatewayReport
+from vastskyd.model.cluster.objects.services import SETS_MAX, GatewayReport
 from vastskyd.objects.gateway import Job
 from vastskyd.objects.index import files, sets
 from vastskyd.objects.sets.local import LocalSet

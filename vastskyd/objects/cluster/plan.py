@@ -4,7 +4,7 @@ from ipaddress import ip_network
 from pathlib import Path
 from urllib.parse import urlencode
 
-from vastskyd.model.cluster.object_services import GatewayConfig, ObjectService, SpreadService
+from vastskyd.model.cluster.objects.services import GatewayConfig, ObjectService, SpreadService
 from vastskyd.model.protocol import object_units
 from vastskyd.objects.cluster.index import DATABASE, ROLE
 from vastskyd.objects.config import AccessKey, Config, SetConfig, StoreOptions, TlsFiles

@@ -20,7 +20,7 @@ from typing import Final, NamedTuple
 import msgspec
 from msgspec.structs import replace
 
-from vastskyd.model.cluster.object_services import ObjectService
+from vastskyd.model.cluster.objects.services import ObjectService
 from vastskyd.model.protocol.object_units import GATEWAY_SOCKET, ControlReply, UnitSettings
 from vastskyd.objects.cluster.unit import Ports
 from vastskyd.objects.errors import StoreError

@@ -66,7 +66,7 @@ def _duration(text: str) -> float:
 
 
 def _dns_name(text: str) -> str:
-    from vastskyd.model.cluster.store_checks import dns_name  # noqa: PLC0415
+    from vastskyd.model.cluster.objects.checks import dns_name  # noqa: PLC0415
 
     try:
         return dns_name(text)

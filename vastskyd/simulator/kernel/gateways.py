@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 
 import msgspec
 
-from vastskyd.model.cluster.object_services import GatewayReport, LocatedVersion, ObjectService
+from vastskyd.model.cluster.objects.services import GatewayReport, LocatedVersion, ObjectService
 from vastskyd.model.errors import DeviceError, NotFoundError
 from vastskyd.ports.volume_target import CommonFaultError
 from vastskyd.simulator.kernel.blocks import KernelState

@@ -10,7 +10,7 @@ from contextlib import suppress
 from msgspec.structs import replace
 
 from vastskyd.model.api.views.shares import ShareSession
-from vastskyd.model.cluster.object_services import LocatedVersion
+from vastskyd.model.cluster.objects.services import LocatedVersion
 from vastskyd.model.errors import BusyError, DeviceError
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.state.needs import Account, MountPointState, Need, Unmet, service_needs

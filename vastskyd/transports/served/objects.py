@@ -16,7 +16,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from vastskyd.model.cluster.object_services import (
+from vastskyd.model.cluster.objects.services import (
     GatewayConfig,
     LocatedVersion,
     ObjectService,

@@ -14,7 +14,7 @@ import msgspec
 
 from vastskyd.kernel.networks import Interface, interfaces, linked_networks, networks
 from vastskyd.model.api.views.shares import ShareSession
-from vastskyd.model.cluster.object_services import LocatedVersion, ObjectService
+from vastskyd.model.cluster.objects.services import LocatedVersion, ObjectService
 from vastskyd.model.cluster.serving import blank_check_s
 from vastskyd.model.errors import BusyError, DeviceError, VastskyError
 from vastskyd.model.ids import VolumeId

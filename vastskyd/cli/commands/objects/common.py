@@ -14,8 +14,8 @@ from vastskyd.cli.output.objects import note_outage
 from vastskyd.cli.output.text import print_json
 from vastskyd.cli.secrets import file_option, secret_from
 from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.objects.stores import LOCATIONS_MAX
 from vastskyd.model.cluster.records import COPIES_MAX
-from vastskyd.model.cluster.stores import LOCATIONS_MAX
 from vastskyd.model.errors import VastskyError
 
 LOCATIONS = click.IntRange(1, LOCATIONS_MAX)

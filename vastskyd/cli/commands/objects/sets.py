@@ -23,7 +23,7 @@ from vastskyd.cli.options import RequestOptions, job_options, option, yes_option
 from vastskyd.cli.output.objects import contents, show_parts
 from vastskyd.cli.output.text import say
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.stores import SET_ID_MAX, WEIGHT_DEFAULT, WEIGHT_MAX
+from vastskyd.model.cluster.objects.stores import SET_ID_MAX, WEIGHT_DEFAULT, WEIGHT_MAX
 from vastskyd.model.errors import VastskyError
 
 

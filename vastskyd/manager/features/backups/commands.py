@@ -71,10 +71,11 @@ from vastskyd.model.cluster.backups import (
     backup_selector,
     target_name,
 )
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.policies import VolumePolicy
 from vastskyd.model.cluster.pools import GROUP_MAX
-from vastskyd.model.cluster.records import COPIES_MAX, Role, Severity, Volume
+from vastskyd.model.cluster.records import COPIES_MAX, Role, Volume
 from vastskyd.model.errors import (
     BusyError,
     CancelledError,

@@ -11,8 +11,9 @@ from vastskyd.manager.features.backups.groups import (
 from vastskyd.manager.features.backups.state import update_of
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.cluster.backups import Origin
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job, JobKind
-from vastskyd.model.cluster.records import Severity, Volume
+from vastskyd.model.cluster.records import Volume
 from vastskyd.model.errors import ConflictError
 
 

@@ -22,8 +22,9 @@ from vastskyd.manager.state.space.geometry import full_copies
 from vastskyd.manager.state.space.shortage import list_names
 from vastskyd.manager.state.volumes import WAIT_HINT, check_created, check_detached, check_name_free
 from vastskyd.model.api.requests import ReplaceVolume
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.layouts import LAYOUTS
-from vastskyd.model.cluster.records import Severity, Volume
+from vastskyd.model.cluster.records import Volume
 from vastskyd.model.cluster.volume_settings import BACKED_UP, KEPT_BY_REPLACEMENT, values_of
 from vastskyd.model.errors import BusyError, ConflictError, InvalidError
 from vastskyd.model.ids import VolumeId

@@ -29,16 +29,11 @@ from vastskyd.manager.state.space.sector_sizes import common_sector_bytes
 from vastskyd.manager.state.support import check_cluster, check_online_hosts
 from vastskyd.manager.state.volumes import add_volume, check_name_free, new_volume
 from vastskyd.model.cluster.backups import BackedUpVolume, BackupTask, Operation, Origin
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.layouts import BASIC_LAYOUTS, LAYOUTS
 from vastskyd.model.cluster.pools import Pool
-from vastskyd.model.cluster.records import (
-    DEFAULT_LAYOUT,
-    AttachmentState,
-    Layout,
-    Severity,
-    Volume,
-)
+from vastskyd.model.cluster.records import DEFAULT_LAYOUT, AttachmentState, Layout, Volume
 from vastskyd.model.cluster.transitions import HEAD_HAS_VOLUME
 from vastskyd.model.cluster.volume_settings import BACKED_UP, values_of
 from vastskyd.model.errors import (

@@ -58,7 +58,8 @@ from vastskyd.model.cluster.backups import (
     Work,
     ambiguous,
 )
-from vastskyd.model.cluster.records import Severity, Volume
+from vastskyd.model.cluster.events import Severity
+from vastskyd.model.cluster.records import Volume
 from vastskyd.model.errors import (
     CancelledError,
     ConflictError,

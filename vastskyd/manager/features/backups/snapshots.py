@@ -29,9 +29,10 @@ from vastskyd.manager.state.space.pool_growth import snapshot_error
 from vastskyd.manager.state.space.sector_sizes import sector_bytes
 from vastskyd.manager.state.volumes import check_created
 from vastskyd.model.cluster.backups import BackedUpVolume, BackupTarget, Keep, Operation, Work
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job
 from vastskyd.model.cluster.pools import StepKind
-from vastskyd.model.cluster.records import Severity, Volume
+from vastskyd.model.cluster.records import Volume
 from vastskyd.model.cluster.volume_settings import BACKED_UP, values_of
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.units import format_size

@@ -18,9 +18,10 @@ from vastskyd.manager.state.extension import Evidence, Recovered
 from vastskyd.manager.state.pools import check_pool_size
 from vastskyd.manager.state.space.capacity import rounded_size
 from vastskyd.model.cluster.backups import BackedUpVolume, BackupTask, Operation, Origin, Work
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.pools import StepKind
-from vastskyd.model.cluster.records import Severity, Volume
+from vastskyd.model.cluster.records import Volume
 from vastskyd.model.errors import NotFoundError, VastskyError, from_code
 from vastskyd.model.state.backup_state import FoundBackup
 from vastskyd.model.state.desired_state import VolumeSpec

@@ -5,9 +5,10 @@ from typing import Final
 
 from vastskyd.manager.features.objects.state import Store, head_of, put_settings
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.model.cluster.object_services import OBJECTS_USER
-from vastskyd.model.cluster.records import Severity, Volume
-from vastskyd.model.cluster.stores import CertificateOrder, KeyPair
+from vastskyd.model.cluster.events import Severity
+from vastskyd.model.cluster.objects.services import OBJECTS_USER
+from vastskyd.model.cluster.objects.stores import CertificateOrder, KeyPair
+from vastskyd.model.cluster.records import Volume
 from vastskyd.model.protocol.certificates import DAY_S
 
 _YEAR_S: Final = 365 * DAY_S

@@ -34,12 +34,13 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.node_status import unreachable_hint
 from vastskyd.manager.state.services import is_stopped
 from vastskyd.model.api import requests
-from vastskyd.model.cluster import store_checks
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job, JobKind
-from vastskyd.model.cluster.object_services import Spread
-from vastskyd.model.cluster.records import Severity, Volume
+from vastskyd.model.cluster.objects import checks as store_checks
+from vastskyd.model.cluster.objects.services import Spread
+from vastskyd.model.cluster.objects.stores import StoreKey, StoreSet
+from vastskyd.model.cluster.records import Volume
 from vastskyd.model.cluster.shares import nfs_network
-from vastskyd.model.cluster.stores import StoreKey, StoreSet
 from vastskyd.model.errors import (
     CancelledError,
     ConflictError,

@@ -29,12 +29,11 @@ from vastskyd.manager.rules.attachment.head_choice import successors, takes_any_
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.volumes import name_taken
 from vastskyd.model.api import requests
-from vastskyd.model.cluster import store_checks
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job
-from vastskyd.model.cluster.object_services import OBJECTS_USER, SETS_MAX
-from vastskyd.model.cluster.records import Severity, Volume
-from vastskyd.model.cluster.serving import Mount, Serving
-from vastskyd.model.cluster.stores import (
+from vastskyd.model.cluster.objects import checks as store_checks
+from vastskyd.model.cluster.objects.services import OBJECTS_USER, SETS_MAX
+from vastskyd.model.cluster.objects.stores import (
     INDEX,
     LOCATIONS_MAX,
     SET_ID_MAX,
@@ -43,6 +42,8 @@ from vastskyd.model.cluster.stores import (
     StoreSet,
     StoreSettings,
 )
+from vastskyd.model.cluster.records import Volume
+from vastskyd.model.cluster.serving import Mount, Serving
 from vastskyd.model.errors import BusyError, ConflictError, ExistsError, InvalidError, NoSpaceError
 from vastskyd.model.ids import NodeId, VolumeId
 from vastskyd.model.units import GIB, MIB, format_size

@@ -11,9 +11,9 @@ from vastskyd.manager.features.objects.views import copy_hosts
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.services import service_state
 from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.objects.checks import bucket_name
+from vastskyd.model.cluster.objects.stores import INDEX
 from vastskyd.model.cluster.serving import ServiceState
-from vastskyd.model.cluster.store_checks import bucket_name
-from vastskyd.model.cluster.stores import INDEX
 from vastskyd.model.errors import FailedError, InvalidError, UnreachableError, VastskyError
 from vastskyd.model.ids import NodeId, VolumeId
 from vastskyd.model.protocol.peer_requests import (

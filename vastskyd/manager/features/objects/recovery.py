@@ -12,8 +12,8 @@ from vastskyd.manager.state.cluster_state import Transaction
 from vastskyd.manager.state.extension import Evidence, Recovered
 from vastskyd.manager.state.services import start_command
 from vastskyd.model.cluster.digests import digest_of
+from vastskyd.model.cluster.objects.stores import StoreSet, StoreSettings
 from vastskyd.model.cluster.records import Volume, VolumeState
-from vastskyd.model.cluster.stores import StoreSet, StoreSettings
 
 
 def recover_store(volume: Volume, evidence: Evidence) -> Recovered:

@@ -23,9 +23,10 @@ from vastskyd.manager.rules.deletion import (
     must_wait,
 )
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job, JobKind
-from vastskyd.model.cluster.records import Severity, Volume
-from vastskyd.model.cluster.stores import StoreSet
+from vastskyd.model.cluster.objects.stores import StoreSet
+from vastskyd.model.cluster.records import Volume
 from vastskyd.model.errors import ConflictError, DeviceError, VastskyError
 from vastskyd.model.ids import ANY_HEAD
 

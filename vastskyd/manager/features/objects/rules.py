@@ -28,10 +28,11 @@ from vastskyd.manager.rules.attachment.services import attach_new_service
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import assembly_progress, volume_status
 from vastskyd.manager.state.services import is_stopped, service_report
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job, JobKind
-from vastskyd.model.cluster.records import Severity, Volume
+from vastskyd.model.cluster.objects.stores import foreign_cause
+from vastskyd.model.cluster.records import Volume
 from vastskyd.model.cluster.serving import ServiceState
-from vastskyd.model.cluster.stores import foreign_cause
 from vastskyd.model.errors import ConflictError, DeviceError, UnreachableError
 from vastskyd.model.ids import VolumeId
 

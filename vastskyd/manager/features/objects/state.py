@@ -7,7 +7,7 @@ import msgspec
 from vastskyd.manager.state.cluster_state import Change, ClusterState
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.split_brains import has_split_brain
-from vastskyd.model.cluster.object_services import (
+from vastskyd.model.cluster.objects.services import (
     GatewayConfig,
     GatewayKey,
     ObjectService,
@@ -15,8 +15,7 @@ from vastskyd.model.cluster.object_services import (
     SpreadService,
     TlsIdentity,
 )
-from vastskyd.model.cluster.records import AttachmentState, Node, Volume
-from vastskyd.model.cluster.stores import (
+from vastskyd.model.cluster.objects.stores import (
     S3_PORT,
     SPREAD_HTTP_PORT,
     SPREAD_RPC_PORT,
@@ -26,6 +25,7 @@ from vastskyd.model.cluster.stores import (
     StoreSet,
     StoreSettings,
 )
+from vastskyd.model.cluster.records import AttachmentState, Node, Volume
 from vastskyd.model.errors import NotFoundError
 from vastskyd.model.ids import NodeId, VolumeId
 from vastskyd.model.record import Record

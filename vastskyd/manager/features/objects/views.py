@@ -31,9 +31,9 @@ from vastskyd.model.api.paging import page
 from vastskyd.model.api.problems import ProblemKind
 from vastskyd.model.api.requests import ListStores
 from vastskyd.model.cluster.jobs import JobKind
+from vastskyd.model.cluster.objects.checks import shown_url
+from vastskyd.model.cluster.objects.stores import INDEX, StoreSet
 from vastskyd.model.cluster.records import Volume
-from vastskyd.model.cluster.store_checks import shown_url
-from vastskyd.model.cluster.stores import INDEX, StoreSet
 from vastskyd.model.ids import NodeId
 
 

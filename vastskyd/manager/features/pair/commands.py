@@ -2,12 +2,13 @@
 
 from vastskyd.manager.rules.hosts.managers import candidates
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.managers.pair import end_pair, pair_hosts
 from vastskyd.manager.state.node_status import unreachable_hint
-from vastskyd.manager.state.pairs import end_pair, pair_hosts
 from vastskyd.manager.state.support import check_cluster
 from vastskyd.model.api.requests import SetFenceDevices, SetStandbyManager
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.pairs import HostFence, Pair, check_devices, no_standby_error
-from vastskyd.model.cluster.records import Node, Role, Severity
+from vastskyd.model.cluster.records import Node, Role
 from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.protocol.manager_requests import NoteFenced
 from vastskyd.model.state.capabilities import Capability

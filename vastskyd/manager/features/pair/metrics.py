@@ -3,7 +3,7 @@
 from collections.abc import Callable
 
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.pairs import copy_condition, pair_hosts
+from vastskyd.manager.state.managers.pair import copy_condition, pair_hosts
 from vastskyd.model.metrics import Family, Metric, Steps
 
 COPY_STATE = Metric(

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from vastskyd.manager.derived.problems import reporter
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.pairs import copy_condition, pair_hosts, pair_report
+from vastskyd.manager.state.managers.pair import copy_condition, pair_hosts, pair_report
 from vastskyd.model.api.problems import ProblemKind
 from vastskyd.model.api.views import Problem, SubjectType
 from vastskyd.model.ids import NodeId

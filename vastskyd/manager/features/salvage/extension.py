@@ -9,9 +9,10 @@ from vastskyd.manager.state.extension import CANCELLED, Extension, JobType, Phas
 from vastskyd.manager.state.leg_status import volume_status
 from vastskyd.manager.state.waits import Obstacle, Waiting
 from vastskyd.model.api import requests
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.lost_ranges import Salvage, SalvageStatus
-from vastskyd.model.cluster.records import Severity, Volume
+from vastskyd.model.cluster.records import Volume
 from vastskyd.model.errors import CancelledError, ConflictError, DeviceError, from_code
 from vastskyd.model.state.desired_state import VolumeSpec
 from vastskyd.model.units import format_size

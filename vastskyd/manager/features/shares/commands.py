@@ -23,8 +23,9 @@ from vastskyd.manager.state.node_status import unreachable_hint
 from vastskyd.manager.state.volumes import name_taken
 from vastskyd.model.api import requests
 from vastskyd.model.api.views import NfsAccess
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job, JobKind
-from vastskyd.model.cluster.records import Severity, Volume
+from vastskyd.model.cluster.records import Volume
 from vastskyd.model.cluster.serving import Mount, NfsNetwork, ServiceKind, Serving, Share
 from vastskyd.model.cluster.shares import (
     check_network_count,

@@ -8,8 +8,9 @@ from vastskyd.manager.features.shares.rules import start_share_job
 from vastskyd.manager.features.shares.state import find_share
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.requests import AddShareUser, RemoveShareUser, SetSharePassword
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job
-from vastskyd.model.cluster.records import Severity, Volume
+from vastskyd.model.cluster.records import Volume
 from vastskyd.model.cluster.serving import Share, ShareUser
 from vastskyd.model.cluster.shares import automatic_uid, check_share, user_name
 from vastskyd.model.errors import ConflictError, ExistsError, NotFoundError

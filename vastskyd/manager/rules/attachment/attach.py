@@ -11,14 +11,9 @@ from vastskyd.manager.state.groups.heads import with_followers
 from vastskyd.manager.state.leg_status import has_rebooted, volume_status
 from vastskyd.manager.state.services import service_report
 from vastskyd.manager.state.uses import after_fencing, staying_users
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job, JobKind
-from vastskyd.model.cluster.records import (
-    Attachment,
-    AttachmentState,
-    Severity,
-    Transport,
-    Volume,
-)
+from vastskyd.model.cluster.records import Attachment, AttachmentState, Transport, Volume
 from vastskyd.model.cluster.transitions import HEAD_HAS_VOLUME
 from vastskyd.model.device_names import LONG_EXPORT_KEY_DIGITS
 from vastskyd.model.errors import ConflictError

@@ -9,7 +9,8 @@ from vastskyd.manager.state.context import PlanningContext, segment_name
 from vastskyd.manager.state.leg_status import leg_statuses, volume_status
 from vastskyd.manager.state.node_status import is_in_full_use
 from vastskyd.manager.state.uses import staying_users
-from vastskyd.model.cluster.records import AttachmentState, Segment, Severity, Volume
+from vastskyd.model.cluster.events import Severity
+from vastskyd.model.cluster.records import AttachmentState, Segment, Volume
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.state.quorum import recovery_quorum
 from vastskyd.model.state.reported_state import LegCondition, LegStatus

@@ -14,9 +14,10 @@ from vastskyd.manager.state import leg_status
 from vastskyd.manager.state.clones import is_on_source, is_tentative
 from vastskyd.manager.state.context import DEAD_S, PlanningContext
 from vastskyd.manager.state.uses import live_uses
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.labels import DRIVER_LABELS, selectors
-from vastskyd.model.cluster.records import AttachmentState, Severity, Volume
+from vastskyd.model.cluster.records import AttachmentState, Volume
 from vastskyd.model.errors import ConflictError
 
 # Longer than for blocked I/O, because only the head's vastskyd may be stopped.

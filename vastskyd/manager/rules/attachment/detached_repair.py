@@ -43,6 +43,7 @@ from vastskyd.manager.state.leg_status import (
 from vastskyd.manager.state.space.leg_placement import can_replace
 from vastskyd.manager.state.space.marks import has_marks
 from vastskyd.manager.state.space.placement import FreeSpace
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import CLONE_JOBS, Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.parity import is_journal
@@ -53,7 +54,6 @@ from vastskyd.model.cluster.records import (
     LegState,
     Role,
     Segment,
-    Severity,
     Volume,
     VolumeState,
 )

@@ -26,13 +26,9 @@ from vastskyd.manager.state.lost_legs import (
 )
 from vastskyd.manager.state.node_status import volume_error
 from vastskyd.manager.state.uses import knows_refusals
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job, JobKind
-from vastskyd.model.cluster.records import (
-    Attachment,
-    AttachmentState,
-    Severity,
-    Volume,
-)
+from vastskyd.model.cluster.records import Attachment, AttachmentState, Volume
 from vastskyd.model.errors import (
     TEXT_LENGTH_MAX,
     BusyError,

@@ -6,7 +6,8 @@ from vastskyd.manager.rules.attachment.attach import begin_move
 from vastskyd.manager.rules.attachment.hand_over_checks import hand_over_obstacle
 from vastskyd.manager.rules.attachment.moves import fail_move
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.model.cluster.records import AttachmentState, Severity
+from vastskyd.model.cluster.events import Severity
+from vastskyd.model.cluster.records import AttachmentState
 from vastskyd.model.errors import BusyError
 
 _WAITING = "hand-over"

@@ -22,7 +22,8 @@ from vastskyd.manager.rules.hosts.maintenance import keep_on
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.groups.heads import head_of
 from vastskyd.manager.state.uses import is_ending
-from vastskyd.model.cluster.records import Attachment, Severity, Volume
+from vastskyd.model.cluster.events import Severity
+from vastskyd.model.cluster.records import Attachment, Volume
 from vastskyd.model.ids import NodeId
 from vastskyd.model.times import has_passed
 

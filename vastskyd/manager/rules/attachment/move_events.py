@@ -6,7 +6,8 @@ gets two warnings, however many rounds it lasts: when the volume first leaves, a
 
 from vastskyd.manager.rules.attachment.attach import update_history
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.model.cluster.records import Attachment, Severity, Volume
+from vastskyd.model.cluster.events import Severity
+from vastskyd.model.cluster.records import Attachment, Volume
 from vastskyd.model.ids import NodeId
 
 

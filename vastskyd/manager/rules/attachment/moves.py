@@ -64,8 +64,9 @@ from vastskyd.manager.state.leg_status import is_attached, volume_status
 from vastskyd.manager.state.lost_legs import lost_legs_hint
 from vastskyd.manager.state.services import service_report
 from vastskyd.manager.state.uses import is_ending, staying_users
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import JobKind
-from vastskyd.model.cluster.records import Attachment, AttachmentState, Severity, Volume
+from vastskyd.model.cluster.records import Attachment, AttachmentState, Volume
 from vastskyd.model.errors import BusyError, DeviceError, UnreachableError, VastskyError, from_code
 from vastskyd.model.ids import NodeId, VolumeId
 from vastskyd.model.move_history import Silence

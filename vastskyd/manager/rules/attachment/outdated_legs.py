@@ -6,7 +6,8 @@ from vastskyd.manager.state.first_reports import awaited_hosts
 from vastskyd.manager.state.leg_status import is_outdated
 from vastskyd.manager.state.lost_legs import has_returning_disk, last_resort_legs
 from vastskyd.model.ages import reversions
-from vastskyd.model.cluster.records import AttachmentState, LegState, Severity, Volume
+from vastskyd.model.cluster.events import Severity
+from vastskyd.model.cluster.records import AttachmentState, LegState, Volume
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.state.quorum import recovery_set
 

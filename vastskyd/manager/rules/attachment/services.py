@@ -5,7 +5,8 @@ import msgspec
 from vastskyd.manager.rules.attachment.attach import attach_on, update_history
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.services import restart_log, service_report, service_state
-from vastskyd.model.cluster.records import Severity, Volume
+from vastskyd.model.cluster.events import Severity
+from vastskyd.model.cluster.records import Volume
 from vastskyd.model.cluster.serving import Remount, ServiceState, Serving
 from vastskyd.model.mount_points import overlap
 from vastskyd.model.state.restarts import RESTART_WINDOW_S

@@ -48,6 +48,7 @@ from vastskyd.manager.state.lost_legs import (
 from vastskyd.manager.state.node_status import volume_error
 from vastskyd.manager.state.support import unsupported
 from vastskyd.manager.state.uses import has_devices
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import needs_alignment_check
 from vastskyd.model.cluster.maintenance import gives_up_legs, joint_stage
@@ -58,7 +59,6 @@ from vastskyd.model.cluster.records import (
     LegState,
     Role,
     Segment,
-    Severity,
     Volume,
 )
 from vastskyd.model.errors import (

@@ -9,8 +9,9 @@ import msgspec
 from vastskyd.manager.rules.attachment.attach import attach_again, begin_attachment
 from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
 from vastskyd.manager.state.leg_status import leg_statuses, volume_status
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import JobKind
-from vastskyd.model.cluster.records import AttachmentState, Segment, Severity, Volume
+from vastskyd.model.cluster.records import AttachmentState, Segment, Volume
 from vastskyd.model.errors import DeviceError
 from vastskyd.model.state.reported_state import VolumeCause
 

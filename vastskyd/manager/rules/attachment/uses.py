@@ -31,8 +31,9 @@ from vastskyd.manager.state.uses import (
     with_first_use,
     with_state,
 )
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
-from vastskyd.model.cluster.records import AttachmentState, Severity, Volume
+from vastskyd.model.cluster.records import AttachmentState, Volume
 from vastskyd.model.cluster.uses import Use, UseState
 from vastskyd.model.errors import TEXT_LENGTH_MAX, ConflictError, UnreachableError, VastskyError
 from vastskyd.model.ids import NodeId, VolumeId

@@ -10,7 +10,7 @@ from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.model import ages
 from vastskyd.model.ages import Lineage, Stamp
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState
-from vastskyd.model.cluster.records import Severity
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.ids import NodeId
 from vastskyd.model.state.reported_state import DiskCondition, DiskStatus
 

@@ -11,10 +11,11 @@ from vastskyd.manager.rules.hosts.revocation import (
     revoke_key,
 )
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.former_managers import note_departure, old_manager_caution
+from vastskyd.manager.state.managers.former import note_departure, old_manager_caution
 from vastskyd.model.ca_change import CaChange, CaStep
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.keys import SECRET_DIGITS
-from vastskyd.model.cluster.records import Node, Severity
+from vastskyd.model.cluster.records import Node
 from vastskyd.model.errors import BusyError
 from vastskyd.model.protocol.certificates import DAY_S, WARNED_S, NoteCertificates, day, rejoin_hint
 from vastskyd.model.times import has_passed, shown_time

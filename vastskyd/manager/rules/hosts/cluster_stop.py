@@ -8,8 +8,9 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.groups.heads import is_with_main, leader_of, led_followers
 from vastskyd.manager.state.space.shortage import list_names
 from vastskyd.manager.state.uses import use_status
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job, JobKind
-from vastskyd.model.cluster.records import AttachmentState, Node, Severity, Volume
+from vastskyd.model.cluster.records import AttachmentState, Node, Volume
 from vastskyd.model.errors import BusyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.state.use_state import UseCondition

@@ -11,9 +11,9 @@ from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.new_ids import new_disk_id
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.model.cluster.disks import Disk, DiskState
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.manager_records import Candidate, Retired
-from vastskyd.model.cluster.records import Severity
 from vastskyd.model.errors import VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.state.reported_state import CandidateStatus, DiskClaim, DiskCondition

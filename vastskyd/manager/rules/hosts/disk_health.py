@@ -2,7 +2,7 @@
 
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState
-from vastskyd.model.cluster.records import Severity
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.smart import (
     SmartHealth,
     SmartReading,

@@ -26,10 +26,11 @@ from vastskyd.manager.state.space.reserve import evacuation_shortage
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.manager.state.waits import Lack, Obstacle
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS, SINGLE_COPY
 from vastskyd.model.cluster.parity import is_journal
-from vastskyd.model.cluster.records import LegState, Segment, Severity
+from vastskyd.model.cluster.records import LegState, Segment
 from vastskyd.model.errors import (
     BusyError,
     CancelledError,

@@ -9,8 +9,9 @@ from vastskyd.manager.state.caches import volume_obstacle
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.node_status import host_error
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState, Extent, ExtentState
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import JobKind
-from vastskyd.model.cluster.records import CacheMode, FailureDomain, Severity
+from vastskyd.model.cluster.records import CacheMode, FailureDomain
 from vastskyd.model.ranges import with_range
 from vastskyd.model.state.reported_state import DiskCondition, DiskStatus, ExtentCondition
 from vastskyd.model.units import format_size

@@ -28,9 +28,10 @@ from vastskyd.manager.state.first_reports import awaited_hosts, first_report_lef
 from vastskyd.manager.state.groups.heads import led_followers
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.manager.state.waits import joined
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.maintenance import DEPARTURE_S, Maintenance
-from vastskyd.model.cluster.records import Node, Severity, Volume
+from vastskyd.model.cluster.records import Node, Volume
 from vastskyd.model.errors import BusyError, ConflictError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.revisions import generation_of

@@ -3,7 +3,7 @@
 from vastskyd.manager.state.absences import waiting_for_nodes
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import FIRST_CONTACT_S, awaited_hosts
-from vastskyd.manager.state.former_managers import outsiders
+from vastskyd.manager.state.managers.former import outsiders
 from vastskyd.manager.state.space.racks import count_racks, spread
 from vastskyd.manager.state.waits import Waiting
 from vastskyd.model.cluster.jobs import Job, JobKind

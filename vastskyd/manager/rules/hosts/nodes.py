@@ -30,8 +30,9 @@ from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.manager.state.uses import use_on
 from vastskyd.model.cluster.backups import lost_head_note
 from vastskyd.model.cluster.disks import Disk, DiskState
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import JobKind
-from vastskyd.model.cluster.records import AttachmentState, LegState, Node, Severity, Volume
+from vastskyd.model.cluster.records import AttachmentState, LegState, Node, Volume
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId, VolumeId
 from vastskyd.model.times import format_duration

@@ -33,7 +33,7 @@ from vastskyd.manager.state.first_reports import awaited_hosts
 from vastskyd.manager.state.kept_legs import last_copy_note
 from vastskyd.manager.state.leg_status import is_attached, leg_statuses, reachable
 from vastskyd.manager.state.lost_legs import lost_legs_hint
-from vastskyd.manager.state.pairs import copy_condition
+from vastskyd.manager.state.managers.pair import copy_condition
 from vastskyd.manager.state.space.geometry import count_domains
 from vastskyd.manager.state.space.reserve import evacuation_shortage
 from vastskyd.manager.state.space.shortage import list_names

@@ -9,6 +9,7 @@ from vastskyd.manager.state.kept_legs import last_copy_disks, salvage_command
 from vastskyd.manager.state.leg_status import volume_status
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.model.cluster.disks import DiskState
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.keys import HEADER_BYTES
 from vastskyd.model.cluster.lost_ranges import (
     IN_METADATA,
@@ -19,7 +20,7 @@ from vastskyd.model.cluster.lost_ranges import (
     LostRange,
     SegmentHolders,
 )
-from vastskyd.model.cluster.records import Layout, Segment, Severity, Volume
+from vastskyd.model.cluster.records import Layout, Segment, Volume
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ranges import Range, difference, merged, total_bytes
 from vastskyd.model.state.reported_state import (

@@ -36,6 +36,7 @@ from vastskyd.manager.state.space.placement import PlacedExtent, describe_legs
 from vastskyd.manager.state.space.sector_sizes import sector_size_note
 from vastskyd.manager.state.space.shortage import class_note
 from vastskyd.model.cluster.disks import ExtentState
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS, leg_length
 from vastskyd.model.cluster.records import (
@@ -46,7 +47,6 @@ from vastskyd.model.cluster.records import (
     Leg,
     LegState,
     Segment,
-    Severity,
     Volume,
     VolumeState,
 )

@@ -29,6 +29,7 @@ from vastskyd.manager.state.space.placement import (
     place_segment,
     separation,
 )
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.layouts import SINGLE_COPY
 from vastskyd.model.cluster.records import (
     AttachmentState,
@@ -36,7 +37,6 @@ from vastskyd.model.cluster.records import (
     Leg,
     LegState,
     Segment,
-    Severity,
     Volume,
     VolumeState,
 )

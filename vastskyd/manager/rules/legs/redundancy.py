@@ -21,16 +21,17 @@ from vastskyd.manager.state.leg_status import (
     leg_statuses,
     needs_migration,
 )
-from vastskyd.manager.state.pairs import awaits_readmission
+from vastskyd.manager.state.managers.pair import awaits_readmission
 from vastskyd.manager.state.space.leg_placement import place_replacement
 from vastskyd.manager.state.space.placement import FreeSpace, PlacedExtent
 from vastskyd.manager.state.work_history import DROPOUTS_MAX
 from vastskyd.model.cluster.disks import DiskState, ExtentState
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.maintenance import joint_stage
 from vastskyd.model.cluster.parity import is_journal
-from vastskyd.model.cluster.records import Leg, LegState, Segment, Severity, Volume
+from vastskyd.model.cluster.records import Leg, LegState, Segment, Volume
 from vastskyd.model.cluster.transitions import HEAD_HAS_VOLUME
 from vastskyd.model.errors import ConflictError, DeviceError
 from vastskyd.model.ids import DiskId, ExtentId, NodeId

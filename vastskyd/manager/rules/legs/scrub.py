@@ -15,6 +15,7 @@ from vastskyd.manager.state.context import PlanningContext, disk_name, find_disk
 from vastskyd.manager.state.leg_status import active_legs, is_attached
 from vastskyd.manager.state.node_status import host_error
 from vastskyd.manager.state.waits import Obstacle
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import (
@@ -22,7 +23,6 @@ from vastskyd.model.cluster.records import (
     AttachmentState,
     Role,
     Segment,
-    Severity,
     Volume,
     VolumeState,
 )

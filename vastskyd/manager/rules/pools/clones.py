@@ -14,6 +14,7 @@ from vastskyd.manager.state.space.geometry import with_own_layout
 from vastskyd.manager.state.space.new_segments import place_more
 from vastskyd.model.clone_sources import source_disk
 from vastskyd.model.cluster.disks import DiskState, Extent, ExtentState
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import CLONE_JOBS, JobKind
 from vastskyd.model.cluster.layouts import SINGLE_COPY
 from vastskyd.model.cluster.pools import (
@@ -24,7 +25,7 @@ from vastskyd.model.cluster.pools import (
     thin_clone_devices,
     tree_bytes,
 )
-from vastskyd.model.cluster.records import LayoutChange, Leg, LegState, Segment, Severity, Volume
+from vastskyd.model.cluster.records import LayoutChange, Leg, LegState, Segment, Volume
 from vastskyd.model.errors import ConflictError, NoSpaceError, VastskyError
 from vastskyd.model.ids import SHORT_ID_DIGITS, DiskId, ExtentId
 from vastskyd.model.segment_layout import guarded_length

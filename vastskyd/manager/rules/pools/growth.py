@@ -37,9 +37,10 @@ from vastskyd.manager.state.space.new_segments import (
 from vastskyd.manager.state.space.pool_growth import first_extension, usable_copies
 from vastskyd.manager.state.uses import have_size
 from vastskyd.model.cluster.disks import SERVING, DiskState, ExtentState
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.parity import is_journal
-from vastskyd.model.cluster.records import AttachmentState, Leg, Segment, Severity, Volume
+from vastskyd.model.cluster.records import AttachmentState, Leg, Segment, Volume
 from vastskyd.model.errors import (
     ConflictError,
     DeviceError,

@@ -24,9 +24,10 @@ from vastskyd.manager.state.lost_legs import waiting_error
 from vastskyd.manager.state.pools import time_name
 from vastskyd.manager.state.space.pool_growth import snapshot_error
 from vastskyd.manager.state.support import check_online_hosts
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT
 from vastskyd.model.cluster.pools import SNAPSHOTS_MAX, Pool, SnapshotSchedule
-from vastskyd.model.cluster.records import AttachmentState, Severity, Volume, VolumeState
+from vastskyd.model.cluster.records import AttachmentState, Volume, VolumeState
 from vastskyd.model.errors import ConflictError, NoSpaceError
 from vastskyd.model.times import has_passed
 

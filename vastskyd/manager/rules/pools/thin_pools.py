@@ -31,6 +31,7 @@ from vastskyd.manager.state.space.pool_growth import (
 )
 from vastskyd.manager.state.volumes import WAIT_HINT
 from vastskyd.model.cluster.backups import BackupTask
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.pools import (
@@ -41,7 +42,7 @@ from vastskyd.model.cluster.pools import (
     Snapshot,
     StepKind,
 )
-from vastskyd.model.cluster.records import AttachmentState, Severity, Volume
+from vastskyd.model.cluster.records import AttachmentState, Volume
 from vastskyd.model.device_names import volume_device
 from vastskyd.model.errors import BusyError, ConflictError, DeviceError, VastskyError
 from vastskyd.model.ids import NodeId, VolumeId

@@ -5,7 +5,7 @@ from typing import ClassVar
 
 from vastskyd.model.api import views
 from vastskyd.model.api.requests.base import JobRequest, Paged, UserRequest
-from vastskyd.model.cluster.stores import WEIGHT_DEFAULT
+from vastskyd.model.cluster.objects.stores import WEIGHT_DEFAULT
 from vastskyd.model.ids import NodeId
 from vastskyd.model.record import PointInTime
 

@@ -7,9 +7,9 @@ from typing import ClassVar, Self
 import msgspec
 
 from vastskyd.model.api.problems import ProblemKind
-from vastskyd.model.cluster.events import Event
+from vastskyd.model.cluster.events import Event, Severity
 from vastskyd.model.cluster.jobs import Job
-from vastskyd.model.cluster.records import CacheMode, Encryption, FailureDomain, Severity, Transport
+from vastskyd.model.cluster.records import CacheMode, Encryption, FailureDomain, Transport
 from vastskyd.model.ids import ClusterId, NodeId
 from vastskyd.model.record import PointInTime, Record
 

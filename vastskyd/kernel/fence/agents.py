@@ -15,8 +15,9 @@ from typing import Final
 
 import msgspec
 
-from vastskyd.kernel import fence_options, subprocesses
-from vastskyd.kernel.fence_secrets import separate_secrets
+from vastskyd.kernel import subprocesses
+from vastskyd.kernel.fence import options as fence_options
+from vastskyd.kernel.fence.secret_options import separate_secrets
 from vastskyd.kernel.subprocesses import Outcome
 from vastskyd.model.cluster.pairs import FenceDevice
 from vastskyd.model.errors import DeviceError, InvalidError
@@ -44,7 +45,7 @@ _EXIT: Final = re.compile(r"(.*)\nexit status (\d+)\n", re.DOTALL)
 _DETACH: Final = 'exec 4<&0; "$@" <&4 >/dev/null 2>&1 &'
 # With this type, systemd-run returns once the shell has handed the pipe to the agent.
 _FORKING: Final = "--service-type=forking"
-_OPEN_SECRETS: Final = "exec 3</proc/$CALLER/fd/{}; "  # see fence_secrets.py
+_OPEN_SECRETS: Final = "exec 3</proc/$CALLER/fd/{}; "  # see secret_options.py
 _LOG_PREFIX: Final = re.compile(r"^([\d:, -]+ [A-Z]+: |[A-Z]+:root:)")
 _PACKAGES: Final = {
     "|".join(fence_options.IPMI_AGENTS): "fence-agents-ipmilan",

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.pairs import end_pair
+from vastskyd.manager.state.managers.pair import end_pair
 from vastskyd.model.ca_change import CaStep
 from vastskyd.model.cluster.identity import start_caution
 from vastskyd.model.cluster.manager_records import STORAGE_ONLY

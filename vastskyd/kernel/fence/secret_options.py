@@ -12,7 +12,7 @@ from typing import Final
 
 import msgspec
 
-from vastskyd.kernel.fence_options import IPMI_AGENTS, PASSWORDS
+from vastskyd.kernel.fence.options import IPMI_AGENTS, PASSWORDS
 from vastskyd.model.cluster.pairs import FenceDevice
 from vastskyd.model.errors import DeviceError
 

@@ -8,7 +8,7 @@ for the settings and the floating address.
 from collections.abc import Mapping
 from typing import ClassVar, Final
 
-from vastskyd.model.cluster.object_services import Spread
+from vastskyd.model.cluster.objects.services import Spread
 from vastskyd.model.ids import NodeId, VolumeId
 from vastskyd.model.record import PointInTime, SparseRecord
 

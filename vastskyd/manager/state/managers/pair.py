@@ -2,7 +2,7 @@
 
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.cluster.disks import DiskState
-from vastskyd.model.cluster.records import Severity
+from vastskyd.model.cluster.events import Severity
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.state.pair_report import CopyCondition, PairReport
 

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from typing import Final
 from urllib.parse import unquote, urlsplit
 
-from vastskyd.model.cluster.stores import WEIGHT_MAX
+from vastskyd.model.cluster.objects.stores import WEIGHT_MAX
 from vastskyd.model.errors import InvalidError
 
 KEYS_MAX: Final = 100
