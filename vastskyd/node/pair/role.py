@@ -49,9 +49,8 @@ class PairRole:
         self._ports = ports
         self._peers = peers
         self._clock = clock
-        self._fencer = Fencer(
-            ports.make_agents(), peers, clock, kernel.volume_target.linked_networks
-        )
+        links = kernel.volume_target.linked_networks
+        self._fencer = Fencer(ports.make_agents(), peers, clock, links, self._export_port)
         self._faults: tuple[str, ...] = ()
         self._queried: tuple[list[FenceDevice], float] = [], 0.0
         self._replication: Replication | None = None
@@ -114,6 +113,11 @@ class PairRole:
         if self.standby is not None:
             return self.standby.copy.outline
         return None if self.active is None else self.active.records()
+
+    def _export_port(self) -> int:
+        records = self._records()
+        own = records.nodes.get(self._identity.node) if records else None
+        return 0 if own is None else own.export_port
 
     async def _query_devices(self) -> None:
         records, now_s = self._records(), self._clock.monotonic_s()

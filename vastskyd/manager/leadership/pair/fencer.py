@@ -13,6 +13,7 @@ from vastskyd.model.protocol.pair_requests import SILENT_S
 from vastskyd.ports.host import Clock
 from vastskyd.ports.pair import FenceAgents
 from vastskyd.ports.peers import Peers
+from vastskyd.ports.tasks import cancel_all
 
 log = logging.getLogger(__name__)
 
@@ -22,10 +23,13 @@ QUERY_S = 30.0
 # A management controller drops a request now and then, so only a second failure is reported.
 _QUERY_AGAIN_S = 5.0
 _ATTEMPT_MIN_S = 1.0
+# A running vastskyd has answered by then, which spares the export server a connection.
+_SECOND_PORT_S = 1.0
 
 
 class Fencer:
-    """`linked_networks` returns this host's networks with a carrier, or None if that is unknown."""
+    """`linked_networks` returns this host's networks with a carrier, or None if that is unknown.
+    `export_port` returns the port on which other hosts serve this head, or 0."""
 
     def __init__(
         self,
@@ -33,7 +37,9 @@ class Fencer:
         peers: Peers,
         clock: Clock,
         linked_networks: Callable[[], Awaitable[tuple[str, ...] | None]],
+        export_port: Callable[[], int],
     ) -> None:
+        self._export_port = export_port
         self._agents = agents
         self._peers = peers
         self._clock = clock
@@ -43,7 +49,21 @@ class Fencer:
         self._untruthful: list[FenceDevice] = []
 
     async def is_silent(self, node: Node) -> bool:
-        return await self._peers.is_silent(node.addresses, node.port, SILENT_S)
+        """The kernel also ignores connections to a hung vastskyd once its backlog is full. It still
+        accepts or refuses those to this host's export port, which firewalls allow too."""
+
+        async def is_export_port_silent() -> bool:
+            await self._clock.sleep(_SECOND_PORT_S)
+            port = self._export_port()
+            return not port or await self._peers.is_silent(
+                node.addresses, port, SILENT_S - _SECOND_PORT_S
+            )
+
+        second = asyncio.create_task(is_export_port_silent(), name=f"export port of {node.id}")
+        try:
+            return await self._peers.is_silent(node.addresses, node.port, SILENT_S) and await second
+        finally:
+            await cancel_all(second)
 
     async def is_cut_off(self, records: ClusterState) -> bool:
         """Returns whether this host could serve no floating address. The other one may."""
