@@ -66,6 +66,7 @@ class Replication:
         self._storing = asyncio.Lock()
         self._changed = asyncio.Event()
         self._has_left = self._has_stopped = False
+        self._is_synchronous = False  # the standby has stored that commits wait for it
 
     @property
     def may_lead(self) -> bool:
@@ -90,7 +91,8 @@ class Replication:
 
     def condition(self) -> CopyCondition:
         now_s = self._clock.monotonic_s()
-        if self.is_paired and self._feed.confirmed >= 0 and now_s - self.heard_s < _COPYING_S:
+        is_current = self.is_paired and self._is_synchronous and self._feed.confirmed >= 0
+        if is_current and now_s - self.heard_s < _COPYING_S:
             self._synchronized_s = self.heard_s
             return CopyCondition.SYNCHRONIZED
         is_recent = now_s - self._synchronized_s < _COPYING_S
@@ -201,9 +203,11 @@ class Replication:
         """The standby has a copy of this term, so it has not taken over."""
         if not self._has_left:
             self._save(replace(self._lead, boot_id=self._boot_id, alone=False))
-        if not self.is_paired:
+        if self.is_paired:
+            self.cause = ""
+        else:
             log.info("the standby manager %s has a copy of the records", self._standby)
-        self.is_paired, self.cause = True, ""
+        self._is_synchronous, self.is_paired = self.is_paired, True
         self._feed.confirm(number)
         self._notify()
 
