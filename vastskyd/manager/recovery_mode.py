@@ -31,11 +31,14 @@ from vastskyd.model.api import views as answers
 from vastskyd.model.api.problems import ProblemKind
 from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.cluster.layouts import LAYOUTS
+from vastskyd.model.cluster.pairs import TAKE_OVER
 from vastskyd.model.cluster.records import Encryption, Volume
 from vastskyd.model.errors import (
     ConflictError,
+    DamagedError,
     DeviceError,
     NoSpaceError,
+    NotFoundError,
     SupersededError,
     VastskyError,
 )
@@ -225,7 +228,7 @@ class RecoveryMode:
             return self._status()
         if isinstance(self._why, SupersededError):
             raise ConflictError(self.why, hint=self._why.hint)
-        lost = ConflictError(f"the manager has no records: {self.why}", hint=NEXT)
+        lost = ConflictError(f"the manager has no records: {self.why}", hint=self._remedies())
         raise self._rejoin_error() or lost
 
     def _rejoin_error(self) -> ConflictError | None:
@@ -238,7 +241,23 @@ class RecoveryMode:
         if isinstance(self._why, SupersededError):
             return f"{self.why}; {self._why.hint}"
         hint = f" ({self._why.hint})" if self._why.hint else ""
-        return f"the manager has no records: {self.why}{hint}; {NEXT}"
+        return f"the manager has no records: {self.why}{hint}; {self._remedies()}"
+
+    def _remedies(self) -> str:
+        advice = self._copy_advice()
+        return f"{advice}. Otherwise {NEXT}" if advice else NEXT
+
+    def _copy_advice(self) -> str:
+        """A takeover keeps what no disk stores, and a rebuild replaces the copy."""
+        me = self._identity
+        standby = self._hosts.get(me.standby_manager)
+        is_lost = isinstance(self._why, NotFoundError | DamagedError)
+        if not (is_lost and standby and standby.inventory.has_copy):
+            return ""
+        return (
+            f"the standby manager {me.standby_manager} has a copy of the records: to keep all"
+            f" settings, switch {me.node} off, and run {TAKE_OVER} on {me.standby_manager}"
+        )
 
     def _status(self) -> answers.ClusterStatus:
         rebuilt = self._rebuilt().records
@@ -318,6 +337,8 @@ class RecoveryMode:
         return managers - {self._identity.node, *self.managers}
 
     def _warnings(self, rebuilt: Rebuilt) -> Iterator[str]:
+        if advice := self._copy_advice():
+            yield f"{advice} instead"
         if absent := ", ".join(sorted(self._left_behind() - self._hosts.keys())):
             yield (
                 f"{absent} must be switched off, not just unreachable: otherwise both sides may"

@@ -101,6 +101,7 @@ class NodeAgent:
         self.changed: Callable[[], None] | None = None
         self.identity_told: Callable[[NodeId, NodeDesiredState], bool] = lambda *_: True
         self.database: DatabaseAge | None = None
+        self.has_copy: Callable[[], bool] = lambda: False
         self._inventory = inventory
         self._node = inventory.node
         self._managers = managers
@@ -197,7 +198,10 @@ class NodeAgent:
 
     async def _introduce(self) -> HostInventory:
         inventory = msgspec.structs.replace(
-            self._inventory, revision=self._revision(), key_ids=self._kernel.crypt.key_ids()
+            self._inventory,
+            revision=self._revision(),
+            key_ids=self._kernel.crypt.key_ids(),
+            has_copy=self.has_copy(),
         )
         if self._desired is not None and self._managers.leader in self._peers.connected():
             inventory = msgspec.structs.replace(inventory, leader=self._managers.leader)

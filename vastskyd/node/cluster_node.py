@@ -204,6 +204,7 @@ class ClusterNode:
         if pair.standby is not None:
             pair.standby.change_identity = self._change_identity
             pair.standby.is_departing = self.departure.begun.is_set
+            self._agent.has_copy = pair.standby.has_copy
 
     async def _knows_later(self, terms: Terms) -> bool:
         return self._storage is not None and await self._storage.database.knows_later(terms)

@@ -82,7 +82,7 @@ class HostInventory(SparseRecord):
     started. `unreadable` describes enrolled disks that cannot be read.
     """
 
-    ADDED: ClassVar[Mapping[str, int]] = {"key_ids": 3, "witnessed": 6, "leader": 6}
+    ADDED: ClassVar[Mapping[str, int]] = {"key_ids": 3, "witnessed": 6, "leader": 6, "has_copy": 8}
 
     node: NodeId
     roles: tuple[Role, ...]
@@ -99,6 +99,8 @@ class HostInventory(SparseRecord):
     witnessed: Generations = ()
     leader: NodeId | None = None
     """The sender of its desired state, while it has a session with that manager."""
+    has_copy: bool = False
+    """Whether it is a standby manager with a copy of the manager's records."""
 
 
 class ArrayMember(SparseRecord):

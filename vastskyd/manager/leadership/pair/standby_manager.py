@@ -92,6 +92,9 @@ class StandbyManager:
                 async with asyncio.timeout(PATIENCE_S), self._deciding:
                     await self.copy.poll(may_fence=False)
 
+    def has_copy(self) -> bool:
+        return self.copy.state is not None
+
     def explain(self, error: UnreachableError) -> None:
         """Names the command that replaces an unreachable manager."""
         manager = self._identity.manager
