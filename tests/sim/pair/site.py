@@ -34,7 +34,8 @@ def device_of(host, agent="fence_ipmilan"):
 
 
 class PairSite(site.Site):
-    """n1 is the first manager, and `manager` the present one. `stores` adds storage hosts."""
+    """n1 is the first manager, and `manager` the present one. `stores` adds storage hosts. A story
+    that ends the pair for good clears `is_paired`, and adds lost hosts to `destroyed`."""
 
     def __init__(self, seed=1, *, stores=0):
         shape = all_roles(2, disks=1) | {f"s{n + 1}": ((Role.STORAGE,), 1) for n in range(stores)}
@@ -50,6 +51,7 @@ class PairSite(site.Site):
         self.destroyed, self.changed_s, self._restarted_s = set(), 0.0, 0.0
         self.recovering, self._clock = Signal(), SimClock(self.world.rng("idempotency keys"))
         self.ledger = ledger.Ledger(self.world, ("a", "b"), ())
+        self.is_paired, self.last_status = True, None
         self.devices = self.world.fence_devices
         self.devices.switch_on = lambda host: self.world.spawn(self._boot_later(host))
         for name in OTHER:
@@ -105,8 +107,9 @@ class PairSite(site.Site):
     async def await_health(self, within_s=300):
         async def is_healthy():
             self.last_status = status = await self.shown_status()
-            is_whole = status and status.nodes_online == len(self.world.hosts)
-            return is_whole and not status.problems and status.standby_copy == "synchronized"
+            is_whole = status and status.nodes_online == len(self.world.hosts) - len(self.destroyed)
+            copy = "synchronized" if self.is_paired else ""
+            return is_whole and not status.problems and status.standby_copy == copy
 
         try:
             await self.until("the pair is healthy", within_s, is_healthy)
@@ -147,6 +150,15 @@ class PairSite(site.Site):
         taken = await self.answer(host, requests.TakeOver(force=force))
         await self.until(f"{host} leads", 30, lambda: self.leads(host))
         return taken
+
+    async def crash_and_take_over(self):
+        """Moves the manager to its standby, and waits until the former manager has returned."""
+        former, standby = self.manager, self.state().the_cluster().standby_manager
+        self.world.power_cut(former)
+        assert not (await self.take_over(standby)).risks
+        await self.write_on(standby, "a", "b")
+        self.boot(former)
+        await self.await_health()
 
     async def leads(self, host):
         with contextlib.suppress(VastskyError):
