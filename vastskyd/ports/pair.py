@@ -61,7 +61,7 @@ class PairFiles(Protocol):
         self, state: CopyState, changes: Sequence[Change] = (), *, replace: bool = False
     ) -> None:
         """Changes the state and the records in one transaction. With `replace`, no other records
-        remain. It completes even if it is cancelled."""
+        remain. If it is cancelled, it may still complete, but before any later change."""
 
     async def discard_copy(self) -> None:
         """Deletes the copy, which needs no free space."""

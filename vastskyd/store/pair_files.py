@@ -138,17 +138,24 @@ class LocalPairFiles:
 
     @cached_property
     def _state(self) -> CopyState | None:
+        """Raises errors that may pass, so that they are not cached."""
         if not self._copy_path.exists():
             return None
         try:
             rows = [content for _, _, content in self._open().rows(_STATE)]
             return msgspec.msgpack.decode(rows[0], type=CopyState) if rows else None
-        except (VastskyError, *DECODE_ERRORS) as error:
+        except (DamagedError, *DECODE_ERRORS) as error:
             log.error("the copy of the manager's records cannot be used: %s", error)
             return None
 
     def copy_state(self) -> CopyState | None:
-        return self._state
+        if self._is_saving and "_state" not in vars(self):  # the disk may hang
+            return None
+        try:
+            return self._state
+        except VastskyError as error:  # such as a full disk; the next save reports it
+            log.debug("the copy of the manager's records cannot be read: %s", error.message)
+            return None
 
     def copy_rows(self, kind: str = "") -> Iterator[tuple[str, str, bytes]]:
         return (row for row in self._open().rows(kind) if row[0] != _STATE)

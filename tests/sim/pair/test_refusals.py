@@ -72,6 +72,20 @@ async def test_a_standby_without_a_copy_is_refused(site):
 
 
 @paired()
+async def test_a_copy_that_becomes_readable_is_used(site):
+    """SQLite cannot open it on a full disk."""
+    disk = site.world.pair_disks["n2"]
+    state, disk.state = disk.state, None
+    site.world.power_cut("n1")
+    site.world.kill_daemon("n2")
+    await asyncio.sleep(5)
+    disk.state = state
+    await site.take_over("n2")
+    await site.write_on("n2", "a", "b")
+    site.boot("n1")
+
+
+@paired()
 async def test_a_volume_whose_local_leg_is_behind_waits_for_the_former_manager(site):
     for network in (0, 1):
         site.world.network.cut_data("n1", "n2", network)

@@ -57,8 +57,8 @@ class _Contact(msgspec.Struct, frozen=True):
 
 
 class RecordCopy:
-    """`outline` has the copy's records of the cluster and its hosts. `problem` says why the copy is
-    not current, and `pause_s` how long to wait before the next poll."""
+    """`problem` says why the copy is not current, and `pause_s` how long to wait before the next
+    poll."""
 
     def __init__(
         self, identity: Identity, files: PairFiles, peers: Peers, clock: Clock, boot_id: str
@@ -73,9 +73,15 @@ class RecordCopy:
         self._contact: _Contact | None = None
         self._failed_s, self._last_pause_s = -math.inf, 0.0
         self.problem, self.pause_s = "", 0.0
-        self.outline = ClusterState()
-        with suppress(VastskyError):  # the next copy replaces it
-            self._read_outline()
+        self._outline = ClusterState()
+
+    @property
+    def outline(self) -> ClusterState:
+        """The copy's records of the cluster and its hosts. A full disk hides them for a while."""
+        if not self._outline.cluster:
+            with suppress(VastskyError):  # the next copy replaces it
+                self._read_outline()
+        return self._outline
 
     @property
     def state(self) -> CopyState | None:
@@ -96,7 +102,7 @@ class RecordCopy:
 
     def _read_outline(self) -> None:
         kinds = _OUTLINE if self.state else ()
-        self.outline = read(row for kind in kinds for row in self._files.copy_rows(kind))
+        self._outline = read(row for kind in kinds for row in self._files.copy_rows(kind))
 
     @property
     def silence_s(self) -> float:
