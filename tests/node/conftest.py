@@ -55,7 +55,7 @@ def fake_etcd(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
                 await self.members.end()
 
         def close(self) -> None:
-            if self.database is not None:
-                self.database.close()
+            self._file.close()
+            self._pair_files.close()
 
     monkeypatch.setattr(daemon, "ManagerStorage", Storage)

@@ -109,12 +109,17 @@ class PairSite(site.Site):
             self.last_status = status = await self.shown_status()
             is_whole = status and status.nodes_online == len(self.world.hosts) - len(self.destroyed)
             copy = "synchronized" if self.is_paired else ""
+            is_whole = is_whole and self._are_legs_in_sync()
             return is_whole and not status.problems and status.standby_copy == copy
 
         try:
             await self.until("the pair is healthy", within_s, is_healthy)
         except AssertionError as error:
             raise AssertionError(f"not healthy: {self.last_status}") from error
+
+    def _are_legs_in_sync(self):
+        segments = (each for volume in self.state().volumes.values() for each in volume.segments)
+        return all(len(each.in_sync()) == len(each.legs) for each in segments)
 
     async def ctl(self, command, host=""):
         result = await self.run(host or self.manager, command)

@@ -29,6 +29,7 @@ async def spoil_database(site, fault, *, reboots):
     await asyncio.sleep(60)
 
 
+@pytest.mark.default_cases("rolled back-boot", "lost-restart")
 @pytest.mark.parametrize("reboots", [True, False], ids=["boot", "restart"])
 @pytest.mark.parametrize("fault", ["rolled back", "lost", "damaged"])
 @paired()
@@ -46,6 +47,7 @@ async def test_the_copy_replaces_a_database_that_was(site, fault, reboots):
     assert list(site.state().backup_targets) == ["nas"]
 
 
+@pytest.mark.default_cases("lost")
 @pytest.mark.parametrize("fault", ["lost", "damaged"])
 @paired()
 async def test_a_recovery_without_the_copy_ends_the_pair(site, fault):
@@ -119,6 +121,7 @@ async def keep_managing(site, fault, *, reboots, within_s):
     await site.crash_and_take_over()
 
 
+@pytest.mark.default_cases("full-running", "full-booting", "hung-running")
 @pytest.mark.parametrize("reboots", [False, True], ids=["running", "booting"])
 @pytest.mark.parametrize("fault", ["full", "slow", "hung"])
 @paired()
@@ -126,6 +129,7 @@ async def test_a_faulty_system_disk_of_the_standby_does_not_stop_the_manager(sit
     await keep_managing(site, fault, reboots=reboots, within_s=3.5)
 
 
+@pytest.mark.default_cases("slow")
 @pytest.mark.parametrize("fault", ["full", "slow", "hung"])
 @paired(fenced=True)
 async def test_a_faulty_system_disk_of_the_standby_costs_no_fence(site, fault):

@@ -33,6 +33,7 @@ async def test_a_restart_of_vastskyd_costs_no_fence(site, host, down_s):
     await expect_fences(site)
 
 
+@pytest.mark.default_cases("manager-10")
 @pytest.mark.parametrize("apart_s", [0, 10, 60])
 @either_host
 @fenced
@@ -43,6 +44,7 @@ async def test_an_upgrade_costs_no_fence(site, host, apart_s):
     await expect_fences(site)
 
 
+@pytest.mark.default_cases("30")
 @pytest.mark.parametrize("outage_s", [10, 30, LONG_S])
 @fenced
 async def test_a_reboot_of_the_switch_costs_no_fence_if_it_drops_the_carrier(site, outage_s):
@@ -84,6 +86,7 @@ class Overload:
         return self._fault if host == self._host else None
 
 
+@pytest.mark.default_cases("manager-20", "standby-20")
 @pytest.mark.parametrize("delay_s", [2, 20])
 @either_host
 @fenced

@@ -49,6 +49,7 @@ async def pair_with(site, standby):
     await site.crash_and_take_over()
 
 
+@pytest.mark.default_cases("n2")
 @pytest.mark.parametrize("crashes", ["n1", "n2"])
 @paired(fenced=True)
 async def test_a_third_head_ends_the_pair_and_brings_three_managers(site, crashes):
@@ -65,6 +66,7 @@ async def test_a_third_head_ends_the_pair_and_brings_three_managers(site, crashe
     site.boot(crashes)
 
 
+@pytest.mark.default_cases("manager")
 @either_role
 @paired(unexpected=("split-brain",))
 async def test_either_host_is_replaced(site, role):
@@ -79,6 +81,7 @@ async def test_either_host_is_replaced(site, role):
     await pair_with(site, ({OTHER[old], new} - {site.manager}).pop())
 
 
+@pytest.mark.default_cases("former manager")
 @pytest.mark.parametrize("lost", ["n1", "n2"], ids=["former manager", "standby"])
 @paired(unexpected=("split-brain",))
 async def test_a_lost_host_is_removed_and_a_new_one_becomes_the_standby(site, lost):
@@ -101,6 +104,7 @@ async def test_the_manager_is_not_removed(site):
     assert "still has disks" in await site.refusal("n1", requests.RemoveNode(node="n2"))
 
 
+@pytest.mark.default_cases("former manager")
 @pytest.mark.parametrize("host", ["n1", "n2"], ids=["former manager", "standby"])
 @paired(unexpected=("split-brain",))
 async def test_a_reinstalled_host_joins_and_becomes_the_standby_again(site, host):

@@ -60,6 +60,7 @@ def test_both_hosts_stop_and_start_in_any_order(fenced, first, starts_first, how
     scenario(story, fenced=fenced)
 
 
+@pytest.mark.default_cases("manager-fenced", "standby-manual")
 @both_modes
 @either_first
 def test_the_host_that_stopped_last_starts_alone(fenced, first):
@@ -76,6 +77,7 @@ def test_the_host_that_stopped_last_starts_alone(fenced, first):
     scenario(story, fenced=fenced)
 
 
+@pytest.mark.default_cases("manager-fenced", "standby-manual")
 @both_modes
 @either_first
 def test_the_host_that_stopped_first_waits_alone(fenced, first):
