@@ -107,11 +107,11 @@ async def keep_managing(site, fault, *, reboots, within_s):
     site.world.slow_commits = 0
     manager, standby = site.manager, site.standby
     spoil_system_disk(site, standby, fault)
+    assert await longest_commit_s(site, 30) < within_s
     if reboots:
         await site.reboot(manager)
-        await site.until("the manager leads", 70, lambda: site.leads(manager))
+        await site.until("the manager leads", 10, lambda: site.leads(manager))
         await site.write_on(manager, "a")
-    assert await longest_commit_s(site, 30) < within_s
     problem = await site.await_problem("standby-manager-outdated", 10)
     assert ("full" if fault == "full" else "slow") in problem.message
     assert any("outdated copy" in each for each in site.local_view(standby).problems)

@@ -73,8 +73,14 @@ class StandbyManager:
             else:
                 await self._take_over_if_safe()
                 pause_s = _RETRY_S
-        if pause_s:
-            await self._clock.sleep(pause_s)
+        await self._pause(pause_s)
+
+    async def _pause(self, pause_s: float) -> None:
+        """Ends early if the manager is gone. After a boot, it waits for the next poll."""
+        for _ in range(round(pause_s / _RETRY_S)):
+            await self._clock.sleep(_RETRY_S)
+            if self._identity.manager not in self._peers.connected():
+                return
 
     async def leave(self) -> None:
         """Gives up the right to take over, at the end of this host's shutdown."""
