@@ -61,6 +61,12 @@ class PairSite(site.Site):
     def standby(self):
         return OTHER[self.manager]
 
+    @property
+    def records(self):
+        """A former manager that is lost keeps its database, also after the end of the pair."""
+        own = self.world.stores[self.manager]
+        return own if own.records else super().records
+
     def boot(self, host):
         if not self.world.hosts[host].powered:
             super().boot(host)
@@ -188,8 +194,9 @@ class PairSite(site.Site):
                 await self.ledger.write(host, volume, 0)
             recent = list(self.ledger.writes.values())[before:]
             if any(w.is_acknowledged and (w.head, w.volume) == (host, volume) for w in recent):
-                return
+                return True
             await asyncio.sleep(0.1)
+        return False
 
     async def write_on(self, host, *volumes, within_s=60):
         """Returns how long it takes until the host has acknowledged a write to each volume."""
@@ -203,6 +210,28 @@ class PairSite(site.Site):
             each.cancel()
         assert not pending, f"{host} does not write to {volumes}: {await self.shown_status()}"
         return self.world.now_s() - began_s
+
+    async def longest_pause_s(self, event):
+        """Writes to both volumes, wherever they are, until 20 s after the event. Returns the
+        longest time without an acknowledgement."""
+
+        async def watch(volume):
+            longest_s, last_s = 0.0, self.world.now_s()
+            while not ending.done():
+                for head in self.ledger.heads_of(volume):
+                    if await self._write_until_acknowledged(head, volume, 0.05):
+                        longest_s = max(longest_s, self.world.now_s() - last_s)
+                        last_s = self.world.now_s()
+                await asyncio.sleep(0.1)
+            return max(longest_s, self.world.now_s() - last_s)
+
+        async def happen():
+            await event
+            await asyncio.sleep(20)
+
+        ending = self.world.spawn(happen())
+        *pauses_s, _ = await asyncio.gather(*map(watch, self.ledger.volumes), ending)
+        return max(pauses_s)
 
     async def check_writes(self):
         for volume in self.ledger.volumes:
@@ -235,6 +264,7 @@ def scenario(story, *, stores=0, unexpected=("split-brain", "leg-replaced"), **o
 
     async def main():
         site = PairSite(stores=stores)
+        site.world.slow_commits = 0  # they would add to the measured pauses at random
         await site.set_up(**options)
         await site.write_on(site.manager, "a")
         await site.write_on(site.standby, "b")

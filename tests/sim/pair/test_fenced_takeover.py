@@ -51,9 +51,8 @@ async def test_the_manager_holds_its_commits_if_the_standby_cannot_be_fenced(sit
 @pytest.mark.parametrize("host", ["n2", "n1"], ids=["manager", "standby"])
 @fenced
 async def test_a_planned_shutdown_costs_no_fence(site, host):
-    await shut_down(site, [host])
-    assert await site.write_on(OTHER[host], "a", "b") < 1
-    await site.until("the other host leads", 15, lambda: site.leads(OTHER[host]))
+    assert await site.longest_pause_s(shut_down(site, [host])) < 1
+    assert await site.leads(OTHER[host])
     await asyncio.sleep(LONG_S)
     assert not site.devices.fences
     site.boot(host)

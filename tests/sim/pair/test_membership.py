@@ -98,6 +98,45 @@ async def test_a_lost_host_is_removed_and_a_new_one_becomes_the_standby(site, lo
     await pair_with(site, await add_head(site))
 
 
+@paired(unexpected=("split-brain",))
+async def test_a_lost_former_manager_is_replaced_by_a_new_standby(site):
+    site.world.power_cut("n1")
+    site.destroyed.add("n1")
+    await site.take_over("n2")
+    await site.write_on("n2", "a", "b")
+    await asyncio.sleep(40)
+    new = await add_head(site)
+    await site.do(requests.ReplaceNode(node="n1", successor=new), 900)
+    assert not site.state().pair
+    await pair_with(site, new)
+
+
+@paired(stores=2, unexpected=("split-brain",))
+async def test_removing_the_running_standby_ends_the_pair(site):
+    await site.crash_and_take_over()
+    for name in ("a", "b"):
+        await site.ctl(f"volume set {name} --no-standby")
+    await site.ctl("disk retire n1:/dev/disk/by-id/n1-0")
+    assert "no longer the standby manager" in await site.ctl("node remove n1")
+    await site.answer("n2", requests.RenewCa())
+    site.destroyed.add("n1")
+    site.is_paired = False
+    await site.await_health()
+    await site.reboot("n2")
+    await site.write_on("n2", "a", "b")
+
+
+@paired(fenced=True)
+async def test_a_former_standby_does_not_fence_the_manager(site):
+    await site.ctl("cluster set --no-standby-manager")
+    site.world.partition("n1")
+    await site.write_on("n2", "a", "b")
+    await site.stays_passive("n1")
+    assert not site.devices.fences
+    site.world.heal()
+    site.is_paired = False
+
+
 @paired()
 async def test_the_manager_is_not_removed(site):
     await site.refusal("n1", requests.RemoveNode(node="n1"))

@@ -5,11 +5,13 @@ import asyncio
 
 import pytest
 
+from tests.sim.fixtures.fault_plans import ScriptedFaults
 from tests.sim.fixtures.hosts import shut_down
 from tests.sim.pair.site import LONG_S, OTHER, paired
 from vastskyd.model.api import requests
-from vastskyd.model.errors import UnreachableError
+from vastskyd.model.errors import UnreachableError, VastskyError
 from vastskyd.model.protocol.pair_requests import PATIENCE_S
+from vastskyd.simulator.faults import Fault, FaultKind
 from vastskyd.simulator.kernel.array import FakeArray
 from vastskyd.simulator.loop import EPOCH_S
 
@@ -42,9 +44,8 @@ async def test_the_manager_continues_after_a_crash_of_the_standby(site):
 @pytest.mark.parametrize("host", ["n1", "n2"])
 @paired()
 async def test_a_planned_reboot_needs_no_command(site, host):
-    await shut_down(site, [host], reboots=True)
-    assert await site.write_on(OTHER[host], "a", "b") < 1
-    await site.until("the other host leads", 15, lambda: site.leads(OTHER[host]))
+    assert await site.longest_pause_s(shut_down(site, [host], reboots=True)) < 1
+    assert await site.leads(OTHER[host])
     site.boot(host)
 
 
@@ -154,6 +155,25 @@ async def test_a_restart_of_vastskyd_does_not_wait_for_the_standby(site):
     assert await site.write_on("n1", "a") < 6
     await site.write_on("n1", "b")
     site.boot("n2")
+
+
+@pytest.mark.default_cases("again-store.renew.done-crash", "n1 returns-pair.lead.done-power-cut")
+@pytest.mark.parametrize("kind", [FaultKind.CRASH, FaultKind.POWER_CUT, FaultKind.FAIL])
+@pytest.mark.parametrize("point", ["pair.ca", "store.renew", "store.renew.done", "pair.lead.done"])
+@pytest.mark.parametrize("then", ["again", "n1 returns"])
+@paired()
+async def test_an_interrupted_takeover_changes_nothing(site, then, point, kind):
+    site.world.power_cut("n1")
+    site.world.plan = ScriptedFaults({("n2", point, 1): Fault(kind)})
+    await site.refusal("n2", requests.TakeOver(), VastskyError)
+    site.boot("n2")
+    await site.stays_passive("n2", 10)
+    if then == "again":
+        await site.take_over("n2", force=kind is FaultKind.POWER_CUT)
+        await site.write_on("n2", "a")
+    site.boot("n1")
+    await site.await_health()
+    await site.crash_and_take_over()
 
 
 @paired()
