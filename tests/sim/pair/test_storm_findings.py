@@ -1,8 +1,9 @@
-"""Scripted forms of the faults that the pair's storm has found."""
+"""Scripted forms of the faults that the pair's storm has found, and of its checks."""
 
 import asyncio
 
 from tests.sim.pair.site import paired
+from vastskyd.manager.state.cluster_state import load
 from vastskyd.model.api import requests
 
 
@@ -61,3 +62,11 @@ async def test_a_volume_does_not_continue_on_an_unseen_disk_alone(site):
     site.boot("n1")
     site.boot("s1")
     await await_readmission(site)
+
+
+@paired()
+async def test_a_change_is_answered_only_when_the_standby_has_stored_it(site):
+    disk = site.world.pair_disks["n2"]
+    disk.store_s = lambda: 1.0
+    await site.answer("n1", requests.SetLabels(volume="a", add=("kept",), remove=()))
+    assert load(disk.copy.records).volume("a").labels == ("kept",)
