@@ -143,8 +143,8 @@ class ClusterNode:
         self._peers = PeersWithSelf(ports.peers, identity.node, self._route)
         self.managers = Managers(identity, ports.generation)
         self._manager_client = ManagerClient(self._peers, self.managers, ports.clock)
-        self.pair = self._make_pair(ports)
         self._former = None if ports.pair is None else FormerRecords(identity, ports.pair.files)
+        self.pair = self._make_pair(ports)
         self.manager = self._make_manager(ports, policy)
         self._histories = HistoryExchange(
             identity, self.managers, self.manager, self._peers, ports.clock, self._change_identity

@@ -20,6 +20,8 @@ class Lead(SparseRecord):
     """The standby takes over only with force until it has a new copy."""
     may_fence: bool = False
     """The standby may take over automatically, so the manager must hold its commits longer."""
+    is_replicated: bool = False
+    """The standby has every commit on which anything has acted."""
 
 
 class CopyState(SparseRecord):

@@ -7,7 +7,9 @@ from msgspec.structs import replace
 
 from tests.sim.fixtures.hosts import begin_shutdown, shut_down
 from tests.sim.pair.site import LONG_S, PairSite, scenario
+from vastskyd.manager.state.cluster_state import load
 from vastskyd.model.api import requests
+from vastskyd.model.cluster.records import LegState
 from vastskyd.model.errors import UnreachableError
 from vastskyd.simulator import loop
 
@@ -145,5 +147,21 @@ def test_stopping_the_standby_s_daemon_ends_the_long_hold_and_costs_no_fence():
         await site.write_on(site.manager, "a", "b")
         assert not site.devices.fences
         site.boot(standby)
+
+    scenario(story, fenced=True)
+
+
+def test_a_commit_that_the_fenced_manager_never_acted_on_causes_no_second_volume():
+    async def story(site):
+        former, standby = site.manager, site.standby
+        site.devices.dead.add(standby)
+        await asyncio.sleep(LONG_S)  # so that no other commit comes first
+        site.world.partition(former)
+        site.world.spawn(site.ledger.write(former, "a", 0))
+        await site.write_on(standby, "a", "b")
+        legs = load(site.world.stores[former].load()).volume("a").segments[0].legs
+        assert LegState.BEHIND in {leg.state for leg in legs}
+        site.devices.dead.clear()
+        site.world.heal()
 
     scenario(story, fenced=True)

@@ -18,10 +18,13 @@ class FormerRecords:
         self._files = files
         self._records: ClusterState | None = None
         self._is_member = False
+        # Otherwise only its last commit can be missing elsewhere, and no head has learnt of that.
+        lead = files.lead()
+        self._has_run_alone = lead is None or not lead.is_replicated
 
     def complete(self, disk: DiskDescription) -> DiskDescription:
         if self._records is None:
-            self._records = self._read()
+            self._records = self._read() if self._has_run_alone else ClusterState()
         if self._cluster not in self._records.cluster:
             return disk
         from vastskyd.manager.rebuild import takeover  # noqa: PLC0415 - slow to load

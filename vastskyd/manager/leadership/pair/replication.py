@@ -62,6 +62,7 @@ class Replication:
         self._last_request = ("", 0)
         self._behind_s = math.inf  # the first poll since the last one that showed progress
         self._feed = RecordFeed()
+        self._last_alone = 0  # the number of the last commit that did not wait for the standby
         self._store: Store | None = None
         self._storing = asyncio.Lock()
         self._changed = asyncio.Event()
@@ -141,7 +142,7 @@ class Replication:
         self.is_paired, self._behind_s = False, math.inf
         self._feed.end_term()
         lead = Lead(boot_id=self._boot_id, alone=True) if is_off else self._lead
-        self._relax(replace(lead, may_fence=False))
+        self._relax(replace(lead, may_fence=False, is_replicated=False))
 
     def allow_start(self) -> None:
         """Lets this manager lead until its host boots again. The hold continues."""
@@ -201,8 +202,10 @@ class Replication:
 
     def _confirm(self, number: int) -> None:
         """The standby has a copy of this term, so it has not taken over."""
-        if not self._has_left:
-            self._save(replace(self._lead, boot_id=self._boot_id, alone=False))
+        if not self.is_paired:
+            self._last_alone = self._feed.number
+        lead = replace(self._lead, is_replicated=number >= self._last_alone)
+        self._save(lead if self._has_left else replace(lead, boot_id=self._boot_id, alone=False))
         if self.is_paired:
             self.cause = ""
         else:
@@ -238,7 +241,7 @@ class Replication:
         async with self._storing:
             if not (self.is_paired and self._feed.term and self.may_lead):
                 return
-            self._save(Lead(may_fence=self._lead.may_fence))
+            self._save(replace(self._lead, boot_id=""))
             self._has_left = True
             self._feed.note_commit((), ())
         self._notify()
