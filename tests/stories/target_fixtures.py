@@ -25,9 +25,9 @@ from vastskyd.model.errors import DeviceError
 from vastskyd.ports.volume_target import ServedVolume, ServiceStatus
 from vastskyd.simulator.kernel.volume_target import FakeVolumeTarget
 from vastskyd.transports.served.directory import ROOT
-from vastskyd.transports.served.polled_units import INVOCATIONS
-from vastskyd.transports.served.systemd import Systemd
 from vastskyd.transports.served.target import ServedVolumes
+from vastskyd.transports.served.units.polled_units import INVOCATIONS
+from vastskyd.transports.served.units.systemd import Systemd
 
 T = TypeVar("T")
 

@@ -7,7 +7,7 @@ from tests.stories.target_fixtures import on_head, run_on_head
 from vastskyd.kernel import subprocesses
 from vastskyd.model.state.needs import Account, Need, NeedKind
 from vastskyd.transports.served.needs import accounts, unmet
-from vastskyd.transports.served.systemd import Systemd
+from vastskyd.transports.served.units.systemd import Systemd
 
 # Each setting, and what the head lacks for it.
 BROKEN = {

@@ -9,8 +9,8 @@ from vastskyd.model.cluster.serving import Mount, NfsNetwork, Serving, Share
 from vastskyd.model.errors import DeviceError
 from vastskyd.ports.volume_target import ServedVolume
 from vastskyd.transports.served.directory import SettingsDirectory
-from vastskyd.transports.served.systemd import UnitState
 from vastskyd.transports.served.target import ServedVolumes
+from vastskyd.transports.served.units.systemd import UnitState
 
 ID = "0123456789abcdef01234567"
 BOTH = Share(nfs=(NfsNetwork(network="192.0.2.0/24"),), smb=True)

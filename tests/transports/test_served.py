@@ -18,8 +18,8 @@ from vastskyd.model.errors import BusyError, DeviceError, InvalidError
 from vastskyd.model.join_file import secret_of
 from vastskyd.ports.volume_target import CommonFaultError, PreviousVersion, ServiceStatus
 from vastskyd.transports.served import clients, plan, smb_domain
-from vastskyd.transports.served.systemd import UnitState, unit_state
 from vastskyd.transports.served.turns import Turns
+from vastskyd.transports.served.units.systemd import UnitState, unit_state
 
 
 @pytest.fixture

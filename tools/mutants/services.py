@@ -26,7 +26,7 @@ MUTANTS = (
     mutant(
         "service-keeps-its-socket",
         "a client starts the service on its former head, without the volume",
-        f"{_SERVED}/sockets.py",
+        f"{_SERVED}/units/sockets.py",
         ('if each.endswith(".socket")', "if False"),
         f"{_UNITS}::test_a_socket_stops_and_starts_with_its_unit",
     ),

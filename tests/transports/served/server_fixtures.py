@@ -25,7 +25,7 @@ from vastskyd.ports.volume_target import ServedVolume
 from vastskyd.transports.served import plan
 from vastskyd.transports.served.directory import Applied, SettingsDirectory
 from vastskyd.transports.served.smb import GROUP_ID
-from vastskyd.transports.served.systemd import inside
+from vastskyd.transports.served.units.systemd import inside
 
 DIRECTORY = f"/run/vastsky/served/{ID}"
 FILES = "/srv/vastsky/docs/files"

@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from tests.transports.serving_fixtures import ID, ON_HOST, SERVICE, Host
-from vastskyd.transports.served.systemd import unit_state
+from vastskyd.transports.served.units.systemd import unit_state
 
 PLAIN = replace(SERVICE, serving=replace(SERVICE.serving, address=""))
 EXITED = "ActiveState=active\nSubState=exited\nControlGroup=\nTasksCurrent=[not set]\n"

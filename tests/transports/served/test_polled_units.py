@@ -2,8 +2,8 @@
 
 import pytest
 
-from vastskyd.transports.served.polled_units import PolledUnits
-from vastskyd.transports.served.systemd import UnitState
+from vastskyd.transports.served.units.polled_units import PolledUnits
+from vastskyd.transports.served.units.systemd import UnitState
 
 OWN, USER = "vastsky-nfs@1.service", "db.service"
 RUNNING, STOPPING = UnitState(running=True, pid=7), UnitState(starting=True)

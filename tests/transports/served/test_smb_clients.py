@@ -26,7 +26,8 @@ from vastskyd.kernel import subprocesses
 from vastskyd.model.api.views import ShareOpenFile, ShareSession
 from vastskyd.model.cluster.serving import NfsNetwork
 from vastskyd.model.errors import DeviceError
-from vastskyd.transports.served import smb_sessions, systemd
+from vastskyd.transports.served import smb_sessions
+from vastskyd.transports.served.units import systemd
 
 pytestmark = pytest.mark.long
 

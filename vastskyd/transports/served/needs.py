@@ -12,9 +12,9 @@ from vastskyd.kernel import modules, subprocesses
 from vastskyd.model.errors import DeviceError
 from vastskyd.model.mount_points import overlap
 from vastskyd.model.state.needs import Account, Need, NeedKind, Unmet
-from vastskyd.transports.served import unit_settings
-from vastskyd.transports.served.systemd import Systemd
-from vastskyd.transports.served.unit_settings import UnitSettings
+from vastskyd.transports.served.units import unit_settings
+from vastskyd.transports.served.units.systemd import Systemd
+from vastskyd.transports.served.units.unit_settings import UnitSettings
 
 _LOOKUP_TIMEOUT_S = 10.0
 _NOT_FOUND = 2  # getent(1)

@@ -9,7 +9,7 @@ from vastskyd.model.mount_points import MOUNT_ROOT
 from vastskyd.ports.volume_target import ServedVolume
 from vastskyd.transports.served import plan
 from vastskyd.transports.served.directory import SettingsDirectory
-from vastskyd.transports.served.systemd import Systemd
+from vastskyd.transports.served.units.systemd import Systemd
 
 _UNITS = "/run/systemd/system"
 _SCRIPT = "bind-followers"

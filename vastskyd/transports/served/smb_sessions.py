@@ -12,7 +12,7 @@ from vastskyd.model.api.views.shares import ShareOpenFile, ShareSession
 from vastskyd.model.errors import DeviceError
 from vastskyd.model.ids import VolumeId
 from vastskyd.transports.served import plan
-from vastskyd.transports.served.systemd import Systemd
+from vastskyd.transports.served.units.systemd import Systemd
 
 _CONFIGURATION = "--configfile=/etc/smb.conf"
 _END_S = 10.0

@@ -27,24 +27,21 @@ from vastskyd.transports.served import (
     file_system,
     holders,
     host_state,
-    idle_units,
     mount_points,
     neighbours,
     objects,
     older_drop_ins,
     plan,
-    progress,
-    skipped_units,
     smb_domain,
     smb_sessions,
-    sockets,
 )
 from vastskyd.transports.served.announcer import Announcement
 from vastskyd.transports.served.directory import ROOT, Applied, SettingsDirectory
 from vastskyd.transports.served.needs import accounts, unmet
-from vastskyd.transports.served.polled_units import INVOCATIONS, PolledUnits
-from vastskyd.transports.served.systemd import Systemd, UnitState
 from vastskyd.transports.served.turns import Turns
+from vastskyd.transports.served.units import idle_units, progress, skipped_units, sockets
+from vastskyd.transports.served.units.polled_units import INVOCATIONS, PolledUnits
+from vastskyd.transports.served.units.systemd import Systemd, UnitState
 
 _SERVERS = {
     "nfs": (("exportfs", "rpc.mountd", "nfsdcld"), "nfs-kernel-server", "nfs-utils"),

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 from vastskyd.ports.volume_target import Interruption, PendingStep, ServedVolume, ServiceStatus
 from vastskyd.transports.served import plan
-from vastskyd.transports.served.systemd import Systemd, UnitState
+from vastskyd.transports.served.units.systemd import Systemd, UnitState
 
 _BUSY = ("activating", "deactivating", "reloading")
 

@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from vastskyd.transports.served.systemd import Systemd, UnitState
+from vastskyd.transports.served.units.systemd import Systemd, UnitState
 
 INVOCATIONS = Path("/run/systemd/units")
 # Only systemd knows that a unit is being stopped while its main process still runs. A user's unit

@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 
 from vastskyd.model.errors import DeviceError
-from vastskyd.transports.served.systemd import Systemd, UnitState
+from vastskyd.transports.served.units.systemd import Systemd, UnitState
 
 
 def _optional(units: Sequence[str], states: Mapping[str, UnitState]) -> list[str]:

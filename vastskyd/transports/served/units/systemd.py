@@ -9,7 +9,7 @@ import msgspec
 
 from vastskyd.kernel import subprocesses
 from vastskyd.model.errors import DeviceError, LateError
-from vastskyd.transports.served import unit_properties
+from vastskyd.transports.served.units import unit_properties
 
 # systemd continues a job that takes longer, such as a file system check. The next attempt waits
 # for the same job.

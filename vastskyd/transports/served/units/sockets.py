@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from vastskyd.transports.served.systemd import Systemd
+from vastskyd.transports.served.units.systemd import Systemd
 
 
 async def of_units(units: Sequence[str], systemd: Systemd) -> tuple[str, ...]:

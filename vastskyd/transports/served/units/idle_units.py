@@ -10,9 +10,9 @@ from pathlib import Path
 
 from vastskyd.ports.volume_target import ServedVolume
 from vastskyd.transports.served import plan
-from vastskyd.transports.served.polled_units import PolledUnits
-from vastskyd.transports.served.systemd import Systemd, UnitState
 from vastskyd.transports.served.tcp_table import has_listener
+from vastskyd.transports.served.units.polled_units import PolledUnits
+from vastskyd.transports.served.units.systemd import Systemd, UnitState
 
 _RELATIONS = ("ConsistsOf", "BoundBy", "Wants", "Requires", "Upholds")
 _PROPERTIES = ",".join(("ExecStartPre,ExecStart,ExecStartPost,ExecStop,ExecStopPost", *_RELATIONS))

@@ -1,0 +1,1 @@
+"""Controls and inspects the systemd units of served volumes."""
