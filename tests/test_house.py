@@ -98,6 +98,12 @@ def test_package_has_the_version_of_the_program() -> None:
     assert newest[1] == project["version"] == vastskyd.__version__
 
 
+def test_the_upgrade_command_selects_this_version() -> None:
+    """The shell sorts 0.10.0 before 0.9.0, and apt installs the last of several versions."""
+    guide = (ROOT / "docs/guide/upgrading.md").read_text()
+    assert re.findall(r"--only-upgrade (\./\S+)", guide) == [f"./*_{vastskyd.__version__}_all.deb"]
+
+
 def test_every_dependency_is_explained() -> None:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     extras = project["optional-dependencies"].values()

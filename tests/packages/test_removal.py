@@ -236,7 +236,9 @@ def test_installation_warns_beside_another_etcd(
     assert ("never purge the package etcd-server" in capfd.readouterr().err) == warns
 
 
-@pytest.mark.parametrize(("previous", "warns"), [("", False), ("0.6.0", True), ("0.7.0", False)])
+@pytest.mark.parametrize(
+    ("previous", "warns"), [("", False), ("0.6.0", True), ("0.7.0", False), ("0.10.0", False)]
+)
 def test_upgrade_warns_if_it_skips_the_compatible_releases(host, capfd, previous, warns):
     require_program("dpkg", "dpkg")
     called(host, POSTINST, "configure", previous)
