@@ -8,6 +8,7 @@ from unittest.mock import Mock
 import pytest
 
 from tests.contract.suite_fixtures import SUITES
+from tests.sim.pair.storm import Mode
 from tests.tiers import regression_seeds
 from tools.lab import template
 from tools.lab.host import LabError
@@ -18,6 +19,8 @@ from tools.qualify.scenarios import FEATURES
 from tools.qualify.scheduler import Job, run_jobs
 from tools.qualify.shares import SHARES, file_of, needs_of, uses_shared_cluster
 from tools.releases import history
+from vastskyd import __version__
+from vastskyd.manager.derived.versions import release_order
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -37,6 +40,37 @@ def test_every_feature_of_the_readme_has_scenarios(inventory):
     for line, (feature, scenarios) in zip(lines, FEATURES.items(), strict=True):
         assert feature in line
         assert [plan.select(inventory, each) for each in scenarios]
+
+
+@pytest.mark.parametrize(
+    ("name", "least_cores"),
+    [
+        ("fencing", plan.QEMU_CORES),  # these three choose QEMU for their heads
+        ("fenced-users", plan.QEMU_CORES),
+        ("stock-services", 2),
+        ("groups", 0),
+        ("fence-agents", 0),
+    ],
+)
+def test_every_run_has_the_job_with_enough_cores(inventory, name, least_cores):
+    jobs = plan.guest_jobs(inventory, plan.fixed_tests(inventory), has_uml=True)
+    (job,) = (each for each in jobs if each.name == f"{name}@uml")
+    assert job.cores >= least_cores
+
+
+def test_upgrades_start_from_the_two_previous_releases():
+    changelog = (ROOT / "packaging/debian/changelog").read_text()
+    versions = sorted(re.findall(r"^vastskyd \((.+?)\)", changelog, re.M), key=release_order)
+    assert [*plan.UPGRADED_RELEASES, __version__] == versions[-3:]
+
+
+def test_each_run_storms_a_pair_in_every_mode_with_new_seeds():
+    runs = Counter()
+    for job in (*host_plan.pair_jobs(7), *host_plan.pair_jobs(8)):
+        mode, first, count = job.command[-3:]
+        runs.update((Mode(mode), int(first) + each) for each in range(int(count)))
+    assert {mode for mode, _ in runs} == set(Mode)
+    assert set(runs.values()) == {1}
 
 
 def cases(function, count, *markers):

@@ -121,6 +121,7 @@ def changed_since_release() -> dict[Mutant, str]:
 def rotating_host_jobs(inventory: plan.Inventory, seed: int) -> list[Job]:
     return [
         *host_plan.cross_jobs(seed),
+        *host_plan.pair_jobs(seed),
         *host_plan.long_jobs(host_plan.long_tests(inventory, seed)),
         *host_plan.mutant_jobs(host_plan.mutants(MUTANTS, changed_since_release(), seed)),
     ]

@@ -15,6 +15,9 @@ SIMULATION_PARTS, MUTANT_PARTS, CROSS_PARTS = 6, 6, 6
 """A part should take about ten minutes."""
 OWN_JOB = ("backups", "cockpit", "objects", "transports")
 """The `long` tests of these directories fill a job."""
+PAIR_MODES = ("fenced", "manual", "wrong")
+PAIR_SEEDS = 40
+"""A seed takes 2 to 3 s."""
 
 
 class Reason(StrEnum):
@@ -65,6 +68,13 @@ def cross_jobs(seed: int) -> list[Job]:
         Job(f"cross-{part}", [*command, "--part", str(part), str(CROSS_PARTS)], HOST_CORES)
         for part in range(1, CROSS_PARTS + 1)
     ]
+
+
+def pair_jobs(seed: int) -> list[Job]:
+    """Returns the storms of a manager and its standby manager. No other run has the same seeds."""
+    command = [sys.executable, "-m", "tests.sim.pair.storm"]
+    seeds = [str(seed * PAIR_SEEDS), str(PAIR_SEEDS)]
+    return [Job(f"pair-storm-{mode}", [*command, mode, *seeds], HOST_CORES) for mode in PAIR_MODES]
 
 
 def long_jobs(tests: Mapping[str, Reason]) -> list[Job]:

@@ -33,16 +33,18 @@ UML_CORES, QEMU_CORES, HOST_CORES = 0.7, 1.3, 0.7
 """Two cores carry two jobs, of which one may use QEMU. More than that starves the guests."""
 HEAVY_UML_CORES, HEAVY_QEMU_CORES = 1.3, 2.0
 """On two cores, a heavy job does not run beside QEMU, and runs alone if it uses QEMU itself."""
-HEAVY_ON_UML = ("alignment", "mixed-kernels", "site")
+HEAVY_ON_UML = ("alignment", "fenced-users", "fencing", "mixed-kernels", "site")
 ALONE = (
     FAULT_MATRIX,
     "arm64",
     "debian-testing",
     "full-head",
+    "pair",
     "readme-clients",
     "recipe-compose",
     "recipe-postgresql",
     "stock",
+    "stock-services",
 )
 """These measure reaction times, or need two cores."""
 HEAVY_ON_QEMU = ("contract-thin",)  # three busy guests; the other contracts have two

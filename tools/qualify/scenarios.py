@@ -48,6 +48,7 @@ FEATURES = {
 RPM = "../packages/test_rpm_lab.py"
 
 PROCEDURES = [
+    "alone/test_fence_agents_lab.py",
     "apart/test_groups_lab.py",
     "apart/test_readme_clients_lab.py",
     "apart/test_readme_managers_lab.py",
@@ -58,8 +59,9 @@ PROCEDURES = [
     "apart/test_recipe_compose_lab.py",
     "apart/test_recipe_libvirt_lab.py",
     "apart/test_recipe_postgresql_lab.py",
+    "apart/test_stock_services_lab.py",
 ]
-"""The guide's procedures on the README's cluster."""
+"""The guide's procedures, most of them on the README's cluster."""
 
 MIXED_KERNELS = "apart/test_mixed_kernels_lab.py"
 STOCK_SERVER = "apart/test_stock_lab.py"
