@@ -13,8 +13,8 @@ from vastskyd.model.errors import UnreachableError
 from vastskyd.model.protocol.peer_requests import Ping
 from vastskyd.model.record import Record
 from vastskyd.node import manager_client
-from vastskyd.node.cluster_node import _PeersWithSelf
 from vastskyd.node.manager_client import REQUESTS_MAX, ManagerClient
+from vastskyd.node.peers_with_self import PeersWithSelf
 from vastskyd.peers.limits import WireLimits
 
 
@@ -52,7 +52,7 @@ async def test_reports_are_not_blocked_by_admin_requests(
 
 async def test_a_call_to_the_node_itself_reaches_its_handler(lab: Lab) -> None:
     manager = await lab.node(M1)
-    peers = _PeersWithSelf(manager.hub, M1, manager.handle)
+    peers = PeersWithSelf(manager.hub, M1, manager.handle)
     assert await peers.call(M1, Ping(), BOUND_S) == Done()
     assert manager.seen == [(M1, Ping())]
     assert peers.connected() == {M1}
