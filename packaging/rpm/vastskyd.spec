@@ -377,6 +377,7 @@ done
 * Mon Jan 04 2027 vastskyd maintainers - 0.10.0-1
 - Raise the peer protocol to level 8
 - Fix a loss of flushed writes on a fenced head, in all releases up to 0.9.0
+- Add a standby manager and fence devices for clusters of two hosts
 - Serve packaged services at their own paths, and report their restarts
 - Keep a served unit's mounts visible; see the upgrade guide's check
 - Move, snapshot and back up groups of volumes together
