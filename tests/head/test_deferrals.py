@@ -113,3 +113,14 @@ async def test_a_volume_that_is_related_to_another_is_not_deferred(is_on_this_he
     changes.volumes = {VOLUME, source} if is_on_this_head else {VOLUME}
     events[f"LEG-{source}"] = 1
     assert (source in await changes.take()) is is_on_this_head
+
+
+async def test_the_kernel_is_asked_only_if_the_scope_has_a_mapped_device() -> None:
+    uuid = CloneExtentName(VOLUME, ExtentId("e" * 24), 1).dm_uuid()
+    kernel = Mock(device_events=AsyncMock(return_value={uuid: 1}))
+    kernel.dm.devices = AsyncMock(return_value=())
+    changes = DeviceChanges(kernel, Mock(monotonic_s=lambda: 0.0))
+    await changes.take()
+    for scope in (set(), {VOLUME}, {VOLUME, uuid}, None):
+        await changes.devices(scope)
+    assert [call.args for call in kernel.dm.devices.await_args_list] == [({uuid},), (None,)]

@@ -23,6 +23,7 @@ def test_overlay_behaves_like_a_copy(
         assert sorted(layered) == sorted(plain)
         assert sorted(layered.items()) == sorted(plain.items())
         assert sorted(layered.values()) == sorted(plain.values())
+        assert layered.present(range(7)) == [plain[key] for key in sorted(plain)]
         for each in range(7):
             assert layered.get(each) == plain.get(each)
             assert (each in layered) == (each in plain)

@@ -32,7 +32,7 @@ MUTANTS = (
         "main-volume-with-a-new-id",
         "a main volume loses its followers when it is compacted or replaced",
         _MANAGER + "state/groups/members.py",
-        ("followers.get(volume.repository)", "followers.get(volume.id)"),
+        ("groups.get(volume.repository)", "groups.get(volume.id)"),
         _SURVIVAL + "replacement[db]",
     ),
     mutant(

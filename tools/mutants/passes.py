@@ -75,7 +75,7 @@ MUTANTS = (
         "deferred-with-related",
         "a head defers a volume in use together with its unused clone or compaction",
         "vastskyd/ports/device_changes.py",
-        ("not any(key in self.volumes for key in related - {volume})", "True"),
+        ("not any(map(self.volumes.__contains__, related - {volume}))", "True"),
         _DEFERRED + "a_volume_that_is_related_to_another_is_not_deferred",
     ),
     mutant(

@@ -146,6 +146,8 @@ class Scrubber:
         self._hold(desired, observed)
 
     def _hold(self, desired: HeadDesiredState, observed: ObservedDevices) -> None:
+        if not observed.arrays:
+            return
         waiting = refused_writes.waiting(desired, observed)
         ours = {volume.id for volume in desired.volumes if is_current(volume, observed)}
         for key, array in observed.arrays.items():

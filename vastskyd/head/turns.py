@@ -154,7 +154,7 @@ class Assemblies:
         """Only a volume's new stages count, so that every wait ends."""
         if stage > advanced.stage:
             advanced.stage, advanced.long_batches = stage, 0
-            for turn in (each for each in self.turns.values() if each is not advanced):
+            for turn in [each for each in self.turns.values() if each is not advanced]:
                 is_due = now_s >= max(turn.since_s, turn.passed_s) + _REPORT_S
                 if is_due and advanced.since_s < turn.since_s + _TOGETHER_S:
                     turn.passed, turn.passed_s = turn.passed + 1, now_s

@@ -76,7 +76,7 @@ class DeviceChanges:
         found: set[str] = set()
         for volume in self.deferred:
             related = self._closure({volume})
-            if not any(key in self.volumes for key in related - {volume}):
+            if not any(map(self.volumes.__contains__, related - {volume})):
                 found |= related
         return found
 
@@ -89,8 +89,10 @@ class DeviceChanges:
 
     async def devices(self, scope: Collection[str] | None) -> tuple[DmDevice, ...]:
         """Returns the device-mapper devices among the keys that `take` has returned."""
-        listed = (key for key in scope or () if key.startswith(UUID_PREFIX) and key in self._events)
-        found = await self._kernel.dm.devices(None if scope is None else set(listed))
+        listed = {key for key in scope or () if key.startswith(UUID_PREFIX) and key in self._events}
+        if scope is not None and not listed:
+            return ()
+        found = await self._kernel.dm.devices(None if scope is None else listed)
         for device in found:
             self.own(device.device, device.uuid)
         return found

@@ -89,7 +89,7 @@ class EnrolledDisk:
     _records: Memo[..., dict[ExtentId, ExtentRecord]] = field(default_factory=lambda: Memo(by_id))
 
     def record(self, extent: ExtentId) -> ExtentRecord | None:
-        return self._records(self.description.extents).get(extent)
+        return self._records(self.current.description.extents).get(extent)
 
     @property
     def path(self) -> str:

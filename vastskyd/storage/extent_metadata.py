@@ -1,6 +1,7 @@
 """Updates a disk's metadata to match the desired extents, and its zeroed ranges."""
 
 from collections.abc import Iterable
+from operator import attrgetter
 
 import msgspec
 
@@ -86,20 +87,21 @@ def with_extents(description: DiskDescription, extents: Iterable[ExtentRecord]) 
 
     A disk requires a feature for as long as it has an extent that needs it.
     """
-    ordered = tuple(sorted(extents, key=lambda record: record.offset_bytes))
+    ordered = tuple(sorted(extents, key=attrgetter("offset_bytes")))
     features = set(description.required_features) - {MIRROR_FEATURE, PARITY_FEATURE, POOL_FEATURE}
     features.discard(UNZEROED_POOL_FEATURE)
     features.discard(ENCRYPTION_FEATURE)
-    if any(record.key_id for record in ordered):
-        features.add(ENCRYPTION_FEATURE)
-    if any(record.pool and record.pool.unzeroed for record in ordered):
-        features.add(UNZEROED_POOL_FEATURE)
-    if any(record.layout is Layout.MIRROR for record in ordered):
-        features.add(MIRROR_FEATURE)
-    if any(record.volume_layout or record.segment_copies for record in ordered):
-        features.add(PARITY_FEATURE)
-    if any(record.map_bytes for record in ordered):
-        features.add(POOL_FEATURE)
+    for record in ordered:
+        if record.key_id:
+            features.add(ENCRYPTION_FEATURE)
+        if record.pool and record.pool.unzeroed:
+            features.add(UNZEROED_POOL_FEATURE)
+        if record.layout is Layout.MIRROR:
+            features.add(MIRROR_FEATURE)
+        if record.volume_layout or record.segment_copies:
+            features.add(PARITY_FEATURE)
+        if record.map_bytes:
+            features.add(POOL_FEATURE)
     changed = msgspec.structs.replace(
         description, extents=ordered, required_features=tuple(sorted(features))
     )

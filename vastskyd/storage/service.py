@@ -500,7 +500,7 @@ class StorageRole:
             log.error("%s: %s", what, as_vastsky_error(what, raised).message)
             self._scan_due = True  # the disk may just have been unplugged
             return
-        for spec in sorted(extents, key=lambda each: each.segment):
+        for spec in sorted(extents, key=attrgetter("segment")):
             record = self._record(spec)
             if record is not None and record.state is not ExtentRecordState.READY:
                 self._wiper.start(disk, spec, record)
@@ -550,8 +550,7 @@ class StorageRole:
 
     def _report(self, desired: StorageDesiredState, observed: _Observed) -> StorageReportedState:
         served = {export.extent: export for export in observed.exports}
-        found = (parse_extent_uuid(device.uuid) for device in observed.devices)
-        mapped = {extent for extent in found if extent is not None}
+        mapped = {extent for each in observed.devices if (extent := parse_extent_uuid(each.uuid))}
         names = {device.name for device in observed.devices}
         in_use = local_legs(observed.devices)
         self._ages.note_use(desired.extents, {*served, *in_use})
@@ -590,7 +589,7 @@ class StorageRole:
         enrolled = self._enrolled.get(spec.disk)
         if enrolled is None:
             return None
-        record = self._record(spec)
+        record = enrolled.record(spec.id)
         if record is None:
             return absent_status(spec, is_gone=spec.id not in mapped and not enrolled.unsure)
         return extent_status(spec, record, export, self._wiper, in_use, is_mapped=spec.id in mapped)

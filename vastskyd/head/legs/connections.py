@@ -135,14 +135,11 @@ class Connections:
             lambda: asyncio.Semaphore(_LOGINS_AT_ONCE)
         )
 
-    def first_attempts(self) -> frozenset[_LegKey]:
+    def first_attempts(self) -> set[_LegKey]:
         """Returns the legs that are being connected, and have had no failure so far, except a
         timeout at a host that answers for other legs."""
-        return frozenset(
-            key
-            for key, each in self._attempts.items()
-            if each.is_promising(each.server in self.silent)
-        )
+        attempts, silent = self._attempts.items(), self.silent
+        return {key for key, each in attempts if each.is_promising(each.server in silent)}
 
     def served_s(self) -> dict[ExtentId, float]:
         """Returns when the host of each queueing leg last completed another connection. The wait

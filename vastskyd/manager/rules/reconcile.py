@@ -98,7 +98,7 @@ def _phases(tables: list[_Table], job_types: _JobTypes, omitted: set[object]) ->
     in_order = (block_layer, _job_rules(job_types), *features)
     phases = []
     for phase in Phase:
-        rules = (rule for each in in_order for rule in each.get(phase, ()))
+        rules = [rule for each in in_order for rule in each.get(phase, ())]
         phases.append([rule for rule in rules if omitted.isdisjoint((phase, rule, rule.__name__))])
     return phases
 

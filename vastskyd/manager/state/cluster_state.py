@@ -161,8 +161,9 @@ class ClusterState:
 
     def disk_of(self, extent: ExtentId) -> Disk | None:
         """Returns the disk that holds the extent, or None if either is no longer known."""
-        record = self.extents.get(extent)
-        return None if record is None else self.disk_or_pool(record.disk)
+        if (record := self.extents.get(extent)) is None:
+            return None
+        return self.disks.get(record.disk) or self.disk_or_pool(record.disk)
 
     def disk_or_pool(self, disk: DiskId) -> Disk | None:
         """Returns the disk, or None if it is no longer known.
@@ -192,7 +193,7 @@ class ClusterState:
 
     def pools_on(self, head: NodeId) -> list[Disk]:
         """Returns the pseudo disks of the clones that are being copied from this head's volumes."""
-        found = (self.volumes[each] for each in sorted(self.indexes.attached_on.get(head, ())))
+        found = [self.volumes[each] for each in sorted(self.indexes.attached_on.get(head, ()))]
         disks = [
             self.disk_or_pool(source_disk(volume.id, each.device))
             for volume in found
@@ -252,7 +253,7 @@ class Transaction(ClusterState):
         self._copied: set[str] = set()
         self._changes: dict[tuple[str, str], Record | None] = {}
         self._originals: dict[tuple[str, str], Record | None] = {}
-        self._touched: list[Change] = []
+        self.touched: list[Change] = []
 
     def put(self, record: Record) -> None:
         kind, key = _place(record)
@@ -298,11 +299,11 @@ class Transaction(ClusterState):
                 self.indexes = self.indexes.copy()
             self.indexes.follow(old, new)
         if isinstance(changed, _TOUCHED):
-            self._touched.append((old, new))
+            self.touched.append((old, new))
 
     def take_touched(self) -> list[Change]:
         """Returns the changes since the last call to records that affect desired states."""
-        touched, self._touched = self._touched, []
+        touched, self.touched = self.touched, []
         return touched
 
     @property

@@ -227,7 +227,7 @@ class Indexes:
             for name, is_member in _SETS[type(record)].items():
                 setattr(self, name, _with(getattr(self, name), record.id, new and is_member(new)))
             for name, keys_of in _GROUPS[type(record)].items():
-                before, after = (keys_of(each) if each else () for each in (old, new))
+                before, after = keys_of(old) if old else (), keys_of(new) if new else ()
                 if before != after:
                     _toggle(getattr(self, name), set(before) ^ set(after), record.id)
             self._follow_name(old, new)

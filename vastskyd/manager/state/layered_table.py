@@ -1,6 +1,6 @@
 """Keeps uncommitted changes to a large table in an overlay."""
 
-from collections.abc import ItemsView, Iterator, KeysView, ValuesView
+from collections.abc import ItemsView, Iterable, Iterator, KeysView, ValuesView
 from typing import TypeVar
 
 K = TypeVar("K")
@@ -37,6 +37,15 @@ class LayeredTable(dict[K, V]):
         if dict.__contains__(self, key):
             return dict.__getitem__(self, key)
         return default if key in self._deleted else self._base.get(key, default)
+
+    def present(self, keys: Iterable[K]) -> list[V]:
+        """Returns the values of those keys that exist. It is faster than `get` for each."""
+        base, deleted = self._base, self._deleted
+        return [
+            dict.__getitem__(self, key) if is_new else base[key]
+            for key in keys
+            if (is_new := dict.__contains__(self, key)) or (key in base and key not in deleted)
+        ]
 
     def __contains__(self, key: object) -> bool:
         return dict.__contains__(self, key) or (key in self._base and key not in self._deleted)

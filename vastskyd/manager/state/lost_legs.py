@@ -45,7 +45,7 @@ def _restore_or(records: ClusterState) -> str:
 
 
 def _reachable_legs(context: PlanningContext, segment: Segment) -> int:
-    return sum(reachable(context, extent) for extent in recovery_candidates(segment))
+    return len([extent for extent in recovery_candidates(segment) if reachable(context, extent)])
 
 
 def lacks_data(context: PlanningContext, volume: Volume) -> bool:

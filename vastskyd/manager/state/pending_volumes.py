@@ -10,6 +10,7 @@ from typing import TypeVar
 
 from vastskyd.manager.state.cluster_state import Change, ClusterState, Transaction
 from vastskyd.manager.state.groups.members import members_of
+from vastskyd.manager.state.layered_table import LayeredTable
 from vastskyd.manager.state.node_status import NodeStatus, is_exported_as_assumed, is_in_full_use
 from vastskyd.model.changes import changed_keys
 from vastskyd.model.cluster.backups import BackupTask
@@ -263,7 +264,8 @@ class PendingVolumes:
 
     def take(self, records: Transaction) -> list[Volume]:
         """Returns the volumes for this pass, including any changed by the transaction."""
-        self.follow(records)
+        if records.touched:
+            self.follow(records)
         return self._take(records, self._unparked | self.news.volumes)
 
     def take_all(self, records: Transaction) -> list[Volume]:
@@ -284,6 +286,8 @@ class PendingVolumes:
     def _take(self, records: Transaction, pending: Iterable[VolumeId]) -> list[Volume]:
         if self.news.everything:
             return list(records.volumes.values())
+        if isinstance(records.volumes, LayeredTable):
+            return records.volumes.present(pending)
         return list(filter(None, map(records.volumes.get, pending)))
 
     def follow(self, records: Transaction) -> None:

@@ -336,7 +336,7 @@ class Segment(SparseRecord):
 
     def in_sync(self) -> tuple[ExtentId, ...]:
         """Returns the committed in-sync set."""
-        return self.in_state(LegState.IN_SYNC)
+        return tuple([leg.extent for leg in self.legs if leg.state is LegState.IN_SYNC])
 
 
 class VolumeState(StrEnum):

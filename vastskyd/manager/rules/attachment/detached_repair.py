@@ -83,15 +83,18 @@ def repair_detached(context: PlanningContext) -> None:
     known = {volume_id for volume_id, _ in context.condition_timers} - context.pending.skipped()
     for volume_id in [each for each in known if each not in context.records.volumes]:
         context.clear_timers(volume_id, *_CONDITIONS, *CLONE_CONDITIONS, READ_FAILED)
-    check = RepairCheck(context)
-    for _, volume_id in sorted((_good_legs(context, v), v.id) for v in context.volumes()):
+    check, unused = RepairCheck(context), []
+    for volume in context.volumes():
+        if volume.attachment is None or volume.attachment.mending:
+            unused.append((_good_legs(context, volume), volume.id))
+        else:
+            context.clear_timers(volume.id, *_CONDITIONS)
+    for _, volume_id in sorted(unused):
         volume = context.records.volumes[volume_id]
         if volume.attachment is None:
             _start_if_needed(check, volume)
         elif volume.attachment.mending:
             _follow_repair(check, volume, volume.attachment)
-        else:
-            context.clear_timers(volume_id, *_CONDITIONS)
 
 
 def _good_legs(context: PlanningContext, volume: Volume) -> int:

@@ -122,6 +122,8 @@ def _is_led(context: PlanningContext, volume: Volume) -> bool:
 
 
 def _must_leave(context: PlanningContext, volume: Volume) -> bool:
+    if not context.records.indexes.hung:
+        return False
     members = (e for e in with_followers(context.records, volume) if head_of(e) == head_of(volume))
     return any(must_leave_head(context, each) for each in members)
 

@@ -12,7 +12,8 @@ _LEAVING = (AttachmentState.DETACHING, AttachmentState.UNFENCED)
 
 def with_followers(records: ClusterState, volume: Volume) -> list[Volume]:
     """Returns the volumes that the head of this one must be able to run."""
-    followers = followers_of(records, volume)
+    if not (followers := followers_of(records, volume)):
+        return [volume]
     return [volume, *(each for each in followers if each.state is VolumeState.AVAILABLE)]
 
 

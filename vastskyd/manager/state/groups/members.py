@@ -18,7 +18,7 @@ def is_follower(volume: Volume) -> bool:
 
 def main_of(records: ClusterState, volume: Volume) -> Volume | None:
     """Returns None if the volume is no follower, or if a recovery has not found its main volume."""
-    if not is_follower(volume):
+    if not (volume.follows and is_follower(volume)):  # most volumes then need no call
         return None
     main = owner_of(records, volume.follows)
     return None if main is None or main.is_spare else main
@@ -26,7 +26,8 @@ def main_of(records: ClusterState, volume: Volume) -> Volume | None:
 
 def followers_of(records: ClusterState, volume: Volume) -> list[Volume]:
     """Returns the volume's followers, in the order of their names."""
-    ids = records.indexes.followers.get(volume.repository)
+    groups = records.indexes.followers
+    ids = groups.get(volume.repository) if groups else None
     if not ids or volume.is_spare:
         return []
     return sorted((records.volumes[each] for each in ids), key=lambda each: each.name)
