@@ -9,7 +9,8 @@ import pytest
 from tests.cockpit.commands import assert_command
 from tests.cockpit.conftest import Show
 from tests.cockpit.flow_fixtures import create
-from vastskyd.manager.state.context import DEAD_S, Policy
+from vastskyd.manager.state.context import DEAD_S
+from vastskyd.manager.state.policy import Policy
 from vastskyd.model.api import requests, views
 from vastskyd.model.units import GIB, MIB
 from vastskyd.simulator.live import hardware

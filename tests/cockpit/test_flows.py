@@ -8,7 +8,8 @@ import pytest
 from tests.cockpit.browser import KEYS
 from tests.cockpit.conftest import SPEED, Show
 from tests.cockpit.flow_fixtures import ACCESS, MORE, create
-from vastskyd.manager.state.context import DEAD_S, Policy
+from vastskyd.manager.state.context import DEAD_S
+from vastskyd.manager.state.policy import Policy
 from vastskyd.model.api import requests, views
 from vastskyd.simulator.live.cluster import THREE_HOSTS, LiveCluster
 from vastskyd.simulator.live.hardware import add_disk

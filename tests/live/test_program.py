@@ -123,3 +123,12 @@ def test_daemon_imports_neither_the_simulator_nor_what_only_some_hosts_need() ->
     modules = run(sys.executable, "-c", code).stdout.split()
     assert "vastskyd.node.daemon" in modules
     assert not {"vastskyd.simulator", "sqlite3", "jeepney"}.intersection(modules)
+    of_managers = {"vastskyd.manager.state.context", "vastskyd.manager.commands"}
+    assert not of_managers.intersection(modules)
+
+
+def test_manager_imports_no_time_zones_until_a_schedule_has_one() -> None:
+    code = "import sys, vastskyd.manager.leadership.supervisor; print(*sys.modules)"
+    modules = run(sys.executable, "-c", code).stdout.split()
+    assert "vastskyd.manager.features.backups.times" in modules
+    assert "zoneinfo" not in modules

@@ -11,8 +11,9 @@ from vastskyd.manager.rebuild.hosts import RebuildInput
 from vastskyd.manager.rebuild.volumes import Rebuilt, rebuild
 from vastskyd.manager.rules.legs.redundancy import _allowed_by_disks
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
-from vastskyd.manager.state.context import PlanningContext, Policy
+from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.node_status import NodeStatus, NodeStatuses
+from vastskyd.manager.state.policy import Policy
 from vastskyd.model.cluster.disks import Disk, DiskState, Extent, ExtentState
 from vastskyd.model.cluster.records import (
     Cluster,

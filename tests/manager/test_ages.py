@@ -5,8 +5,9 @@ from msgspec.structs import replace
 from vastskyd.manager.age_monitor import AgeMonitor
 from vastskyd.manager.rules.hosts.ages import BATCH_DISKS, BATCH_S, proves_rollback
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
-from vastskyd.manager.state.context import PlanningContext, Policy
+from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.node_status import NodeStatus, NodeStatuses
+from vastskyd.manager.state.policy import Policy
 from vastskyd.model.ages import TERMS_MAX, lacks, signed, with_commit, with_term
 from vastskyd.model.cluster.disks import Disk, DiskState
 from vastskyd.model.cluster.manager_records import Generation

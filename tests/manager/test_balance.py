@@ -16,8 +16,9 @@ from vastskyd.manager.derived.placement_views import placement_notes, plan_rebal
 from vastskyd.manager.rules.legs import balance
 from vastskyd.manager.rules.legs.move_planner import GAP
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
-from vastskyd.manager.state.context import PlanningContext, Policy
+from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.node_status import NodeStatus, NodeStatuses
+from vastskyd.manager.state.policy import Policy
 from vastskyd.manager.state.space.marks import moving_segments, targets_of
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.disks import Disk, DiskState, ExtentState

@@ -11,8 +11,9 @@ from vastskyd.manager.rules.hosts.certificates import (
     renew_ca,
 )
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
-from vastskyd.manager.state.context import PlanningContext, Policy
+from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.node_status import NodeStatuses
+from vastskyd.manager.state.policy import Policy
 from vastskyd.model.ca_change import CaChange, CaStep
 from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.manager_records import JoinSecret

@@ -11,8 +11,9 @@ from vastskyd.manager.derived.health import network_notes
 from vastskyd.manager.rules.hosts.certificates import note_certificates
 from vastskyd.manager.rules.hosts.revocation import REVOKED_MAX, is_replaced, membership
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
-from vastskyd.manager.state.context import PlanningContext, Policy
+from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.node_status import NodeStatus, NodeStatuses
+from vastskyd.manager.state.policy import Policy
 from vastskyd.model.api.requests import CreateToken, RemoveNode
 from vastskyd.model.cluster.disks import Disk, DiskState
 from vastskyd.model.cluster.network import EXPORT_PORT_FIRST as FIRST

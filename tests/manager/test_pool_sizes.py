@@ -5,7 +5,7 @@ import pytest
 
 from vastskyd.head.observer import _rounded_up
 from vastskyd.manager.state import pools
-from vastskyd.manager.state.context import Policy
+from vastskyd.manager.state.policy import Policy
 from vastskyd.manager.state.pools import PoolSpace
 from vastskyd.manager.state.space import pool_growth
 from vastskyd.manager.state.space.placement import POOL_SEGMENTS_MAX

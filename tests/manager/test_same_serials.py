@@ -9,8 +9,9 @@ import pytest
 
 from vastskyd.manager.rules.hosts.disk_discovery import forget_retired, why_not_enrolled
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
-from vastskyd.manager.state.context import PlanningContext, Policy
+from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.node_status import NodeStatus, NodeStatuses
+from vastskyd.manager.state.policy import Policy
 from vastskyd.model.cluster.disks import Disk, DiskState
 from vastskyd.model.cluster.manager_records import Retired
 from vastskyd.model.cluster.records import Cluster, Node, Role

@@ -12,7 +12,7 @@ from tools.bench.scale import COPIES, DISKS, LENGTH_BYTES, Bench, fill, report_o
 from vastskyd.manager.derived import protection
 from vastskyd.manager.rules.legs import balance
 from vastskyd.manager.state import pending_volumes
-from vastskyd.manager.state.context import Policy
+from vastskyd.manager.state.policy import Policy
 from vastskyd.manager.state.space.marks import has_marks
 from vastskyd.model.api import requests
 from vastskyd.model.ondisk.disk_metadata import EXTENTS_MAX

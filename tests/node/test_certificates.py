@@ -29,10 +29,10 @@ from tests.peers.lab import (
 )
 from vastskyd.manager.certificates import Certifier
 from vastskyd.manager.cluster_ca import CaFiles
-from vastskyd.manager.commands.join import Issuer
+from vastskyd.manager.issuer import Issuer
 from vastskyd.manager.service import Manager
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
-from vastskyd.manager.state.context import Policy
+from vastskyd.manager.state.policy import Policy
 from vastskyd.model.api import requests
 from vastskyd.model.api.views import EventList
 from vastskyd.model.ca_change import CaChange, CaStep

@@ -14,7 +14,7 @@ from tests.peers.lab import HOST, Lab, soon
 from vastskyd.config.settings import Config
 from vastskyd.kernel.clock import SystemClock
 from vastskyd.manager.service import Manager
-from vastskyd.manager.state.context import Policy
+from vastskyd.manager.state.policy import Policy
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.cluster.records import JOINING_ROLES, Node

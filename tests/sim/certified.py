@@ -140,7 +140,7 @@ class FakeOwn:
 
 
 class FakeCa(OpenIssuer):
-    """manager.certificates.ClusterCa and manager.commands.join.Issuer, with one host's files."""
+    """manager.certificates.ClusterCa and manager.issuer.Issuer, with one host's files."""
 
     def __init__(self, cluster: "CertifiedCluster", door: Door, clock: Clock) -> None:
         self._cluster = cluster

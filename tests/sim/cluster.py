@@ -18,7 +18,7 @@ from tests.sim.refusals import is_documented
 from tests.sim.snapshots import Snapshots
 from vastskyd.manager.rules.hosts.managers import AUTO_MANAGERS
 from vastskyd.manager.state.access import needs_trust
-from vastskyd.manager.state.context import Policy
+from vastskyd.manager.state.policy import Policy
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.disks import Extent
 from vastskyd.model.cluster.jobs import Job, JobState

@@ -28,8 +28,8 @@ from tests.sim.invariants import Invariants
 from tests.sim.necessities import needed_legs
 from tests.sim.shapes import mix_flush_speeds, varied, varied_for_parity
 from tests.sim.storm import GRAINS, ParityStorm, carry_out, next_request
-from vastskyd.manager.state.context import Policy
 from vastskyd.manager.state.leg_status import required_segments
+from vastskyd.manager.state.policy import Policy
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.disks import Disk, DiskState
 from vastskyd.model.cluster.records import FailureDomain, Layout, Volume

@@ -9,7 +9,7 @@ import msgspec
 
 from tests.sim import runs
 from tests.sim.cluster import APART, POLICY, TOGETHER, TUNING, SimCluster
-from vastskyd.manager.state.context import Policy
+from vastskyd.manager.state.policy import Policy
 from vastskyd.model.cluster.records import FailureDomain, Role
 from vastskyd.model.units import GIB, MIB, align_up
 from vastskyd.node.cluster_node import Tuning

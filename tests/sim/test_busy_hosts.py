@@ -13,7 +13,7 @@ from tests.tiers import long_except
 from vastskyd.config.settings import Config, Timeouts
 from vastskyd.head.legs.connections import Connections
 from vastskyd.head.legs.start_waits import LegWaits
-from vastskyd.manager.state.context import Policy
+from vastskyd.manager.state.policy import Policy
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.ids import NodeId

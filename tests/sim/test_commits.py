@@ -9,7 +9,7 @@ from tests.sim.fixtures.managers import NODE, FullStore, with_manager
 from tests.sim.shapes import simulated
 from vastskyd.manager.service import Manager
 from vastskyd.manager.state.cluster_state import load
-from vastskyd.manager.state.context import Policy
+from vastskyd.manager.state.policy import Policy
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.records import Node, Role
 from vastskyd.model.errors import DeviceError

@@ -5,7 +5,7 @@ import pytest
 from tests.sim.fixtures.pauses import STORES, Writers, measure
 from tests.sim.shapes import all_roles
 from tests.tiers import long_except
-from vastskyd.manager.state.context import Policy
+from vastskyd.manager.state.policy import Policy
 from vastskyd.model.api import requests
 from vastskyd.model.ids import NodeId
 from vastskyd.simulator.faults import Fault, FaultKind

@@ -23,7 +23,7 @@ from tests.sim.shapes import simulate, simulated
 from tests.sim.storm import Weather, carry_out, next_request
 from tests.sim.survey import Watch
 from tests.tiers import Select, long_except, sweep
-from vastskyd.manager.state.context import Policy
+from vastskyd.manager.state.policy import Policy
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.errors import VastskyError

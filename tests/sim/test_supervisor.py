@@ -11,7 +11,7 @@ from tests.sim.cluster import CLUSTER, OpenIssuer
 from vastskyd.config.settings import Config
 from vastskyd.manager.leadership.supervisor import ManagerSupervisor
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
-from vastskyd.manager.state.context import Policy
+from vastskyd.manager.state.policy import Policy
 from vastskyd.model.api import requests
 from vastskyd.model.api import views as answers
 from vastskyd.model.cluster.identity import Identity

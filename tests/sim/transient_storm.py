@@ -13,7 +13,7 @@ from tests.sim.cluster import Shape, SimCluster, data_grain
 from tests.sim.fixtures.saturation import keep_busy
 from tests.sim.shapes import ROTATING, all_roles
 from vastskyd.config.settings import Timeouts
-from vastskyd.manager.state.context import Policy
+from vastskyd.manager.state.policy import Policy
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.disks import Extent
 from vastskyd.model.cluster.records import Encryption, FailureDomain, Layout, Role, Transport

@@ -19,7 +19,7 @@ from tests.stories.head_fixtures import Head
 from tests.stories.target_fixtures import Images, RealTarget, run_on_head
 from vastskyd.config.settings import Config
 from vastskyd.kernel import subprocesses
-from vastskyd.manager.state.context import Policy
+from vastskyd.manager.state.policy import Policy
 from vastskyd.model.api import requests, views
 from vastskyd.model.units import GIB
 from vastskyd.node.cluster_node import Tuning

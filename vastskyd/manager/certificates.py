@@ -12,8 +12,7 @@ from typing import Protocol
 import msgspec
 
 from vastskyd.manager.change_queue import EndedError
-from vastskyd.manager.commands.join import Issuer
-from vastskyd.manager.commands.managers import shares_ca
+from vastskyd.manager.issuer import Issuer
 from vastskyd.manager.rules.hosts.revocation import membership
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.model.api import requests, views
@@ -25,6 +24,7 @@ from vastskyd.model.errors import (
     VastskyError,
 )
 from vastskyd.model.ids import NodeId
+from vastskyd.model.manager_role import shares_ca
 from vastskyd.model.protocol import peer_requests
 from vastskyd.model.protocol.certificates import (
     CA_LIFE_S,

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
-from vastskyd.manager.commands.join import Issuer
+from vastskyd.manager.issuer import Issuer
 from vastskyd.model.cluster.records import Node, Role
 from vastskyd.model.errors import DamagedError, NotFoundError
 from vastskyd.model.ids import ClusterId, NodeId
@@ -65,7 +65,7 @@ class CaFiles:
         await asyncio.to_thread(lambda: act(Authorities.load(self._directory)))
         self._issuer = self._make_issuer()
 
-    # --- manager.commands.join.Issuer ------------------------------------------------------
+    # --- manager.issuer.Issuer -------------------------------------------------------------
 
     def issue(
         self, csr_pem: str, node: NodeId, addresses: tuple[str, ...], *, is_manager: bool = False

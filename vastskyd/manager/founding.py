@@ -9,15 +9,17 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
-from vastskyd.manager.commands.join import Issuer, create_token, join
+from vastskyd.manager.commands.join import create_token, join
+from vastskyd.manager.issuer import Issuer
 from vastskyd.manager.rebuild.volumes import NO_SEALING_KEY, Rebuilt
 from vastskyd.manager.recovery_mode import LOST_NOTE, RecoveryMode
 from vastskyd.manager.rules.hosts.certificates import note_certificates, revoke_tokens
 from vastskyd.manager.state.access import access_of
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
-from vastskyd.manager.state.context import PlanningContext, Policy
+from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.managers.former import old_manager_caution
 from vastskyd.manager.state.node_status import NodeStatus, NodeStatuses
+from vastskyd.manager.state.policy import Policy
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.cluster.keys import SECRET_DIGITS

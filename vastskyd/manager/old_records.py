@@ -5,8 +5,8 @@ import logging
 
 import msgspec
 
-from vastskyd.manager.commands.join import Issuer
 from vastskyd.manager.founding import are_founding_records
+from vastskyd.manager.issuer import Issuer
 from vastskyd.manager.state.cluster_state import ClusterState, read, salvage
 from vastskyd.model.cluster.identity import leave_command
 from vastskyd.model.errors import (

@@ -18,7 +18,7 @@ from vastskyd.manager.age_monitor import AgeMonitor, check_age
 from vastskyd.manager.change_queue import ChangeQueue, EndedError
 from vastskyd.manager.checklists import send_checklists
 from vastskyd.manager.commands.dispatch import execute, without_effect
-from vastskyd.manager.commands.join import Issuer, join
+from vastskyd.manager.commands.join import join
 from vastskyd.manager.derived import views
 from vastskyd.manager.derived.job_progress import with_obstacle, with_progress
 from vastskyd.manager.derived.metrics import manager_metrics
@@ -27,6 +27,7 @@ from vastskyd.manager.early_requests import answer_when_ready
 from vastskyd.manager.event_log import log_event
 from vastskyd.manager.features.new_addresses import check_new_address
 from vastskyd.manager.features.table import EXTENSIONS, HEAD_QUERIES, JOB_TYPES
+from vastskyd.manager.issuer import Issuer
 from vastskyd.manager.long_polls import LongPolls
 from vastskyd.manager.managers import begin_generation
 from vastskyd.manager.network_monitor import NetworkMonitor
@@ -41,10 +42,11 @@ from vastskyd.manager.rules.reconcile import BrokenRuleError, next_timeout_s, re
 from vastskyd.manager.rules.scope import PassScope
 from vastskyd.manager.state.absences import is_premature
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
-from vastskyd.manager.state.context import NotYetError, PlanningContext, Policy
+from vastskyd.manager.state.context import NotYetError, PlanningContext
 from vastskyd.manager.state.first_reports import awaited_hosts
 from vastskyd.manager.state.node_status import NodeStatus, NodeStatuses, SharedStatuses
 from vastskyd.manager.state.pending_volumes import PendingVolumes
+from vastskyd.manager.state.policy import Policy
 from vastskyd.manager.state.space.balancing import Balancing
 from vastskyd.manager.state.space.free_spaces import FreeSpaces
 from vastskyd.manager.state.work_history import WorkHistory

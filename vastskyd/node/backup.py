@@ -17,7 +17,6 @@ from typing import IO, Final
 
 import msgspec
 
-from vastskyd.manager.commands.managers import shares_ca
 from vastskyd.manager.state.cluster_state import NO_CLUSTER, ClusterState, read
 from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.cluster.records import Role
@@ -30,6 +29,7 @@ from vastskyd.model.errors import (
     VastskyError,
 )
 from vastskyd.model.ids import ClusterId, NodeId
+from vastskyd.model.manager_role import shares_ca
 from vastskyd.model.protocol.certificates import MANAGER_NAME, RESTORED_NAME
 from vastskyd.model.record import PointInTime, Record
 from vastskyd.model.units import GIB, MIB

@@ -15,7 +15,7 @@ from pathlib import Path
 import msgspec
 
 from vastskyd.config.settings import Config
-from vastskyd.manager.commands.join import Issuer
+from vastskyd.manager.issuer import Issuer
 from vastskyd.manager.state.cluster_state import Transaction, load
 from vastskyd.model.api.requests import InitCluster, JoinCluster
 from vastskyd.model.cluster.identity import Identity, leave_command
@@ -123,7 +123,7 @@ def database(config: Config) -> Path:
 
 
 class Authority(msgspec.Struct, frozen=True):
-    """Issues certificates and tokens with the cluster's CA. Implements commands.join.Issuer."""
+    """Issues certificates and tokens with the cluster's CA. Implements manager.issuer.Issuer."""
 
     loaded: CertificateAuthority | NotFoundError | DamagedError
     clock: Clock

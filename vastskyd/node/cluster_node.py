@@ -11,9 +11,9 @@ import msgspec
 from vastskyd.head.backup_runs import BackupRuns
 from vastskyd.head.service import DEAD_AFTER_S, HeadRole
 from vastskyd.head.standby_checks import StandbyChecks
-from vastskyd.manager.commands.join import Issuer
+from vastskyd.manager.issuer import Issuer
 from vastskyd.manager.leadership.member_monitor import MemberMonitor, check_member
-from vastskyd.manager.state.context import Policy
+from vastskyd.manager.state.policy import Policy
 from vastskyd.model.ages import Terms
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.histories import latest

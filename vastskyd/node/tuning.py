@@ -2,7 +2,7 @@
 
 from vastskyd.config.settings import EFFECTS, Config, Effect
 from vastskyd.head.planning.leg_wait import Timeouts
-from vastskyd.manager.state.context import Policy
+from vastskyd.manager.state.policy import Policy
 from vastskyd.model.cluster.smart import SmartLimits
 from vastskyd.node.cluster_node import Tuning
 

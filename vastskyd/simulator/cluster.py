@@ -6,7 +6,7 @@ import msgspec
 
 from vastskyd.manager.rules.hosts.managers import AUTO_MANAGERS
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction, load
-from vastskyd.manager.state.context import Policy
+from vastskyd.manager.state.policy import Policy
 from vastskyd.model.cluster.identity import Identity, ManagerHost
 from vastskyd.model.cluster.manager_records import Generation
 from vastskyd.model.cluster.network import EXPORT_PORT_FIRST
@@ -44,7 +44,7 @@ def with_default_managers(shape: Shape) -> Shape:
 
 
 class OpenIssuer:
-    """manager.commands.join.Issuer without cryptography: the secret is the token."""
+    """manager.issuer.Issuer without cryptography: the secret is the token."""
 
     def issue(
         self, csr_pem: str, node: NodeId, addresses: tuple[str, ...], *, is_manager: bool = False

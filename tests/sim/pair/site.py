@@ -12,7 +12,7 @@ from tests.sim.disaster import ledger, site
 from tests.sim.shapes import all_roles
 from vastskyd.config.settings import Timeouts
 from vastskyd.manager.state.cluster_state import Transaction, load
-from vastskyd.manager.state.context import Policy
+from vastskyd.manager.state.policy import Policy
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.pairs import FenceDevice
 from vastskyd.model.cluster.records import Role

@@ -7,9 +7,9 @@ from functools import partial
 import msgspec
 
 from vastskyd.manager.commands.changed_settings import changed_settings
-from vastskyd.manager.commands.join import Issuer
 from vastskyd.manager.commands.settings import set_volume
 from vastskyd.manager.commands.table import commands
+from vastskyd.manager.issuer import Issuer
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.new_addresses import WITH_ADDRESS
 from vastskyd.model.api.requests import (

@@ -2,8 +2,8 @@
 
 import hashlib
 from itertools import count
-from typing import Protocol
 
+from vastskyd.manager.issuer import Issuer
 from vastskyd.manager.rules.hosts.managers import (
     OTHER_MANAGERS_HINT,
     check_ca_loaded,
@@ -26,7 +26,7 @@ from vastskyd.model.errors import (
     UnreachableError,
 )
 from vastskyd.model.host_names import whole_node_name
-from vastskyd.model.ids import ClusterId, NodeId, node_id
+from vastskyd.model.ids import NodeId, node_id
 from vastskyd.model.manager_role import with_manager_role
 from vastskyd.model.protocol import peer_requests
 from vastskyd.model.protocol.certificates import BACKDATED_S, ChangeAddresses, IssueCertificate
@@ -39,29 +39,6 @@ _VALID_MAX_S = 30 * 86400.0
 _EXPIRED_KEPT_S = 86400.0
 _MAKE_ANOTHER = "create a new one on a host of the cluster: `vastskyctl cluster token`"
 _MANAGERS = "managers are chosen later: `vastskyctl cluster set --manager NODE`"
-
-
-class Issuer(Protocol):
-    def issue(
-        self, csr_pem: str, node: NodeId, addresses: tuple[str, ...], *, is_manager: bool = False
-    ) -> str:
-        """Returns a certificate for the node, as PEM."""
-
-    def key_of(self, csr_pem: str) -> str:
-        """Returns a digest of the request's public key. Only `issue` checks the private key."""
-
-    def ca_pem(self) -> str: ...
-
-    def token(
-        self,
-        cluster: ClusterId,
-        manager: Node,
-        secret: str,
-        expires_s: float,
-        roles: tuple[Role, ...],
-        *others: Node,
-    ) -> str:
-        """Returns the token text that the user pastes on the new host. `others` are managers."""
 
 
 def _digest(secret: str) -> str:

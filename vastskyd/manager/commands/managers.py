@@ -190,8 +190,3 @@ def note_managers(context: PlanningContext, request: NoteManagers) -> None:
 def keep_ca(context: PlanningContext, request: KeepCa) -> None:
     leader = context.records.the_cluster().manager
     context.records.put(KeptCa(texts=request.texts, holder=leader))
-
-
-def shares_ca(cluster: Cluster) -> bool:
-    """Returns whether other managers may have to sign certificates."""
-    return bool(cluster.managers or cluster.new_managers or cluster.standby_manager)

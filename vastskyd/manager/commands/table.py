@@ -27,6 +27,7 @@ from vastskyd.manager.commands import (
     transports,
     volumes,
 )
+from vastskyd.manager.issuer import Issuer
 from vastskyd.manager.rules.hosts import certificates
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api import requests
@@ -106,7 +107,7 @@ _COMMANDS: Mapping[type[Record], Command] = {
 }
 
 
-def commands(issuer: join.Issuer) -> Mapping[type[Record], Command]:
+def commands(issuer: Issuer) -> Mapping[type[Record], Command]:
     return {
         **_COMMANDS,
         requests.CreateToken: lambda context, request: join.create_token(context, issuer, request),

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from functools import partial
 
 from vastskyd.manager.commands.dispatch import execute
-from vastskyd.manager.commands.join import Issuer
+from vastskyd.manager.issuer import Issuer
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api import requests
 from vastskyd.model.api.new_addresses import WITH_ADDRESS

@@ -13,8 +13,8 @@ import msgspec
 from vastskyd.manager import old_records
 from vastskyd.manager.age_monitor import OutdatedError
 from vastskyd.manager.certificates import ClusterCa
-from vastskyd.manager.commands.join import Issuer
 from vastskyd.manager.founding import FoundingMode, are_founding_records
+from vastskyd.manager.issuer import Issuer
 from vastskyd.manager.leadership.gate import Gate
 from vastskyd.manager.leadership.lease import Lease
 from vastskyd.manager.leadership.rivals import Rivals
@@ -24,9 +24,9 @@ from vastskyd.manager.recovery_mode import RecoveryMode
 from vastskyd.manager.service import Manager
 from vastskyd.manager.state.access import access_of, needs_trust
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction, salvage
-from vastskyd.manager.state.context import Policy
 from vastskyd.manager.state.first_reports import FirstContacts
 from vastskyd.manager.state.node_status import NodeStatus
+from vastskyd.manager.state.policy import Policy
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.histories import History, latest, next_history
 from vastskyd.model.cluster.identity import Identity

@@ -14,9 +14,10 @@ from vastskyd.manager.derived.desired_state import extent_spec
 from vastskyd.manager.rebuild.readmission import Hosts
 from vastskyd.manager.rules.hosts.ages import has_followed_former_manager
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
-from vastskyd.manager.state.context import PlanningContext, Policy
+from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import required_segments
 from vastskyd.manager.state.node_status import NodeStatuses
+from vastskyd.manager.state.policy import Policy
 from vastskyd.model.api.views import Takeover
 from vastskyd.model.cluster.disks import Disk, DiskState, ExtentState
 from vastskyd.model.cluster.events import Severity

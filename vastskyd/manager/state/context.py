@@ -10,6 +10,7 @@ from vastskyd.manager.state.cluster_state import EVENTS_MAX, JOBS_MAX
 from vastskyd.manager.state.extension import Extension, JobType
 from vastskyd.manager.state.node_status import job_fault
 from vastskyd.manager.state.pending_volumes import PendingVolumes
+from vastskyd.manager.state.policy import Policy
 from vastskyd.manager.state.space.balancing import Balancing
 from vastskyd.manager.state.space.free_spaces import SpaceContext
 from vastskyd.manager.state.space.placement import (
@@ -26,7 +27,6 @@ from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.objects.stores import CertificateOrder, KeyPair
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import FailureDomain, Layout, Leg, LegState, Segment, Volume
-from vastskyd.model.cluster.smart import SmartLimits
 from vastskyd.model.errors import (
     TEXT_LENGTH_MAX,
     ConflictError,
@@ -42,30 +42,6 @@ from vastskyd.model.times import has_passed
 
 class NotYetError(Exception):
     """A command would do better to wait, and is repeated shortly."""
-
-
-class Policy(msgspec.Struct, frozen=True):
-    """Settings of the administrator. An attach job fails after `attach_timeout_s`. A volume is
-    scrubbed when its last scrub is older than `scrub_interval_s`; 0 disables this."""
-
-    rebuild_delay_s: float = 600.0
-    failover_delay_s: float = 5.0
-    rebuilds_per_disk: int = 1
-    sync_rate_min_kib_s: int = 32_768
-    sync_rate_max_kib_s: int = 200_000
-    segment_max_bytes: int = 64 * 1024**3
-    attach_timeout_s: float = 120.0
-    scrub_interval_s: float = 672 * 3600.0
-    scrub_start_hours: tuple[int, ...] = ()
-    local_copy_delay_s: float = 600.0
-    write_back_on_fast_disks: bool = False
-    smart: SmartLimits = msgspec.field(default_factory=SmartLimits)
-
-    @property
-    def sent_to_nodes(self) -> tuple[object, ...]:
-        """The settings that every node's desired state depends on."""
-        rates = self.sync_rate_min_kib_s, self.sync_rate_max_kib_s
-        return *rates, self.smart, self.write_back_on_fast_disks
 
 
 # A node that answered at most this long ago counts as alive without another ping.

@@ -2,7 +2,6 @@
 one additional backup, and never suspends a schedule."""
 
 from datetime import UTC, datetime, time, timedelta, tzinfo
-from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from vastskyd.model.cluster.backups import BackupPlan, BackupSchedule, Origin
 from vastskyd.model.times import has_passed
@@ -17,8 +16,12 @@ _RETRY_MAX_S = 6 * HOUR_S
 
 def find_zone(name: str) -> tzinfo | None:
     """Returns the time zone, which is UTC for an empty name; None if this host does not know it."""
+    if name in ("", "UTC"):
+        return UTC
+    from zoneinfo import ZoneInfo, ZoneInfoNotFoundError  # noqa: PLC0415 - few clusters need it
+
     try:
-        return UTC if name in ("", "UTC") else ZoneInfo(name)
+        return ZoneInfo(name)
     except (ZoneInfoNotFoundError, ValueError, OSError):
         return None
 
