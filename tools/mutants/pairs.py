@@ -80,6 +80,13 @@ MUTANTS = (
         _FINDINGS + "a_volume_does_not_continue_on_an_unseen_disk_alone",
     ),
     mutant(
+        "pair-clone-legs",
+        "a clone is still copied to legs that hold its second volume",
+        "vastskyd/manager/rebuild/readmission.py",
+        ("if len(own) < len(known):", "if False:"),
+        _FINDINGS + "a_clone_gives_up_the_new_legs_that_its_second_volume_has_taken",
+    ),
+    mutant(
         "pair-release",
         "a standby that shuts down keeps its hold, so that the manager fences it",
         _PAIR + "standby_manager.py",

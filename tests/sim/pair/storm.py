@@ -393,6 +393,7 @@ class PairStorm(PairSite):
             self.world.check()
             await self._restore_settings()
             status = await self.shown_status()
+            await self._delete_lost_clones(status)
             if problem := self._problem_in(status):
                 healthy_s = self.world.now_s()
                 assert healthy_s - began_s < HEALTHY_WITHIN_S, f"not healthy: {problem}"
@@ -405,6 +406,13 @@ class PairStorm(PairSite):
         for name in self.ledger.volumes:
             if (name == SHARED or self.counts["recoveries"]) and not self.owner(name):
                 await self._request(self.manager, requests.AttachVolume(volume=name, head="n1"))
+
+    async def _delete_lost_clones(self, status: views.ClusterStatus | None) -> None:
+        """After a wrong answer, the source may have continued without the clone's snapshot."""
+        for name in () if self.is_truthful or status is None else self._clones:
+            advice = f"`vastskyctl volume delete {name}`"
+            if any("without its snapshot" in each and advice in each for each in status.problems):
+                await self._request(self.manager, requests.DeleteVolume(volume=name))
 
     def _problem_in(self, status: views.ClusterStatus | None) -> str:
         if status is None:

@@ -7,10 +7,15 @@ from vastskyd.manager.state.cluster_state import load
 from vastskyd.model.api import requests
 
 
+async def choose_disks(site, without):
+    for disk in list(site.state().disks.values()):
+        name = "other" if disk.node == without else "chosen"
+        await site.answer(site.manager, requests.SetDiskClass(disk=disk.id, disk_class=name))
+
+
 async def add_volume(site, name, head, without):
-    """Creates a volume that has a leg on s1, and none on the host `without`."""
-    for disk in [each for each in site.state().disks.values() if each.node != without]:
-        await site.answer(head, requests.SetDiskClass(disk=disk.id, disk_class="chosen"))
+    """Creates a volume with a leg on each of the two other hosts."""
+    await choose_disks(site, without)
     await site.ctl(
         f"volume create {name} 16M --class chosen --standby n1 --standby n2 --attach {head}"
     )
@@ -70,3 +75,35 @@ async def test_a_change_is_answered_only_when_the_standby_has_stored_it(site):
     disk.store_s = lambda: 1.0
     await site.answer("n1", requests.SetLabels(volume="a", add=("kept",), remove=()))
     assert load(disk.copy.records).volume("a").labels == ("kept",)
+
+
+@paired(stores=1, unexpected=())
+async def test_a_clone_gives_up_the_new_legs_that_its_second_volume_has_taken(site):
+    """The former manager has finished the copy, which has only begun in the standby's records."""
+    await add_volume(site, "c", "n1", without="s1")
+    await choose_disks(site, without="n2")
+
+    def cut_cable(_):
+        clone = load(copy.records).volume_named("d")
+        if clone and any(each.change for each in clone.segments):
+            site.world.partition("n2")
+            copy.observers.clear()
+
+    copy = site.world.pair_disks["n2"].copy
+    copy.observers.append(cut_cable)
+    await site.answer("n1", requests.CloneVolume(volume="c", name="d"))
+    await site.until("d is copied", 120, lambda: site.redundant("d"))
+    await asyncio.sleep(10)
+    site.world.power_cut("n1")
+    await site.take_over("n2")
+    await site.write_on("n2", "c")
+    site.world.heal()
+    site.boot("n1")
+    await site.await_problem("split-brain")
+    state = site.state()
+    clone = state.volume("d")
+    assert any(each.split_from == clone.id for each in state.volumes.values())
+    legs = (leg.extent for segment in clone.segments for leg in segment.all_legs())
+    assert {state.extents[each].volume for each in legs if each in state.extents} == {clone.id}
+    await site.ctl("volume set c --no-class")
+    await await_readmission(site)

@@ -29,6 +29,7 @@ from vastskyd.manager.rules.attachment.forced_attaches import (
     unexamined_disks,
 )
 from vastskyd.manager.rules.deletion import delete_detached
+from vastskyd.manager.rules.legs.layout_changes import drop_change
 from vastskyd.manager.state.access import access_of
 from vastskyd.manager.state.clones import is_on_source
 from vastskyd.manager.state.cluster_state import ClusterState
@@ -421,7 +422,19 @@ class _Readmission:
                 legs.append(replace(leg, state=LegState.FAILED))
             else:
                 legs.append(leg)
-        self._context.put_segment(volume, replace(segment, legs=tuple(legs)))
+        segment = replace(segment, legs=tuple(legs))
+        self._check_change(self._context.put_segment(volume, segment), segment)
+
+    def _check_change(self, volume: Volume, segment: Segment) -> None:
+        """Abandons a copy to legs that now belong to a second volume."""
+        if (change := segment.change) is None:
+            return
+        extents = self._records.extents
+        known = [leg for leg in change.legs if leg.extent in extents]
+        own = [leg for leg in known if extents[leg.extent].volume == volume.id]
+        if len(own) < len(known):
+            kept = replace(segment, change=replace(change, legs=tuple(own)))
+            drop_change(self._context, volume, kept)
 
     def _has_left(self, segment: Segment, leg: Leg) -> bool:
         """Returns whether a stale leg was last in an array without any of the in-sync legs."""
