@@ -48,7 +48,7 @@ async def test_failing_tasks_are_listed_as_problems(tmp_path: Path) -> None:
     host = Booting(config(tmp_path), CallsHere())
     progress = Watchdog(SystemClock())
     host._member = SimpleNamespace(  # type: ignore[assignment]
-        connected=True, local_volumes=tuple, local_disks=tuple, progress=progress
+        connected=True, local_volumes=tuple, local_disks=tuple, problems=progress.problems
     )
     assert host.local().problems == ()
     progress.tell("disks cannot be listed", "input/output error")
