@@ -230,6 +230,13 @@ async def test_a_full_disk_keeps_the_lead_and_allows_discarding_the_copy(host: H
 
 
 @can_be_filled
+async def test_a_full_disk_allows_spoiling_the_lead(host: Host) -> None:
+    host.files.save_lead(Lead(alone=True, is_replicated=True))
+    host.fill()
+    host.files.spoil_lead()
+    assert host.restart().lead() == Lead(may_fence=True)
+
+
 async def test_a_daemon_that_starts_on_a_full_disk_finds_its_copy_later(host: Host) -> None:
     await host.files.save_copy(FIRST, ROWS, replace=True)
     host.close()

@@ -344,7 +344,9 @@ class ClusterNode:
         if self._has_left_history:
             return False
         if self._former is not None:
-            self._former.note_desired_state()
+            self._former.note_desired_state(
+                is_standby=desired.standby_manager == self.identity.node
+            )
         history = latest(self.identity.history, desired.history or self.identity.history)
         managed = with_managers(self.identity, leader, desired.managers)
         changed = managed = msgspec.structs.replace(

@@ -488,7 +488,7 @@ class Host:
             is_survivor = bootstrap.is_survivor(self._config, parse_token(request.token))
             if is_survivor and self._member is not None:
                 await from_disks.refuse_if_managed(self._member)
-            if rejoin.is_only_manager(before):
+            if rejoin.is_only_manager(before, request):
                 self._identity = await rejoin.renumber_manager(
                     self._node(), self._config, request, self._credentials, self._addresses, warn
                 )

@@ -53,6 +53,9 @@ class PairFiles(Protocol):
 
     def save_lead(self, lead: Lead) -> None: ...
 
+    def spoil_lead(self) -> None:
+        """Makes the saved lead unreadable, which needs no free space."""
+
     def copy_state(self) -> CopyState | None:
         """Returns None if there is no readable copy."""
 

@@ -58,6 +58,10 @@ class FakePairFiles:
         self.disk.lead = lead
         self.door.point_now("pair.lead.done")
 
+    def spoil_lead(self) -> None:
+        self.door.point_now("pair.spoil")
+        self.disk.lead = Lead(may_fence=True)
+
     def copy_state(self) -> CopyState | None:
         return self.disk.state
 

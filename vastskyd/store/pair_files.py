@@ -6,6 +6,7 @@ The standby's copy is a database like the manager's, with one more record that d
 import asyncio
 import contextlib
 import logging
+import os
 import shutil
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -125,6 +126,15 @@ class LocalPairFiles:
             raise DeviceError(f"{self._lead_path} was closed")
         self._create_directory()
         write_json(self._lead_path, lead, 0o600)
+
+    def spoil_lead(self) -> None:
+        if self._is_closed:
+            raise DeviceError(f"{self._lead_path} was closed")
+        try:
+            with self._lead_path.open("wb") as emptied:
+                os.fsync(emptied.fileno())
+        except OSError as error:
+            raise DeviceError(f"{self._lead_path} cannot be emptied: {error.strerror}") from error
 
     def _create_directory(self) -> None:
         try:

@@ -113,6 +113,7 @@ def _returned_part(records: ClusterState, host: InventoriedHost) -> InventoriedH
         for disk, each in host.descriptions.items()
         if _has_returned(records, disk, each.history)
         or (is_unseen and disk not in records.disks and disk not in records.retired)
+        or (is_unseen and disk in records.disks and records.disks[disk].state is DiskState.MISSING)
     }
     inventory = host.inventory if is_unseen else replace(host.inventory, stacks=(), exports=())
     return replace(host, inventory=inventory, descriptions=disks)
@@ -319,7 +320,7 @@ class _Readmission:
             context.event(Severity.INFO, "node-joined", node, f"node {node} has rejoined")
         for each, found in sorted(self._found.disks.items()):
             disk = replace(self._rebuilt.disks[each], history=found.description.history)
-            self._overwrite(disk)
+            self._overwrite(_with_reports(disk, records.disks.get(each)))
             context.event(Severity.INFO, "disk-returned", each, f"{disk_name(disk)} is back")
 
     def _overwrite(self, record: Disk | Extent | Volume) -> None:
@@ -495,6 +496,15 @@ class _Examination(_Readmission):
         extent = self._records.extents.get(leg.extent)
         is_unrelated = extent is not None and extent.volume not in self._related_volumes()
         return is_unrelated or super()._is_foreign(volume, leg)
+
+
+def _with_reports(disk: Disk, known: Disk | None) -> Disk:
+    """Keeps the faults that only the records know. A takeover leaves them there."""
+    if known is None:
+        return disk
+    disk = replace(disk, reported=known.reported, bad_sectors=known.bad_sectors)
+    is_failing = known.reported and disk.state is DiskState.ONLINE
+    return replace(disk, state=DiskState.FAILING, reason=known.reported) if is_failing else disk
 
 
 def _vacated(leg: Leg) -> Leg:

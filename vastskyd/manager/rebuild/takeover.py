@@ -153,7 +153,9 @@ def _mark_unseen(records: Transaction, node: NodeId) -> None:
     history = records.the_cluster().history.number
     for disk in _disks_in_use(records, node):
         released = (e.id for e in records.extents_on(disk.id) if e.state is ExtentState.RELEASED)
-        _put_unseen(records, replace(disk, history=history, obsolete=(*released,)))
+        marked = records.update(disk, history=history, obsolete=(*released,))
+        if disk.state is not DiskState.MISSING:  # that is readmitted too, if its host has it again
+            _put_unseen(records, marked)
 
 
 def _disks_in_use(records: ClusterState, node: NodeId) -> list[Disk]:

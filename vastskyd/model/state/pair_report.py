@@ -18,5 +18,7 @@ class PairReport(SparseRecord):
     """Set by the manager only."""
     cause: str = ""
     """Why the standby manager has given up its copy, if it has."""
+    waits_after_boot: bool = False
+    """The manager would not start again without hearing from its standby."""
     fence_faults: tuple[str, ...] = ()
     """The errors of the other host's fence devices."""

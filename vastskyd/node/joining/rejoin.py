@@ -27,8 +27,12 @@ _RESTART_S = 30.0
 _POLL_S = 0.1
 
 
-def is_only_manager(identity: Identity) -> bool:
-    return Role.MANAGER in identity.roles and not identity.managers
+def is_only_manager(identity: Identity, request: JoinCluster) -> bool:
+    """A token from its standby manager shows that the standby has taken over."""
+    if Role.MANAGER not in identity.roles or identity.managers:
+        return False
+    standby = identity.standby_manager
+    return not standby or parse_token(request.token).manager != standby
 
 
 async def await_identity(node: Callable[[], ClusterNode | None]) -> None:
@@ -53,7 +57,7 @@ def is_renewal(now: Identity, request: JoinCluster) -> bool:
     only manager can join again only to change its addresses."""
     moves = request.addresses not in ((), now.addresses) and request.rack in ("", now.rack)
     return (
-        (moves or not is_only_manager(now))
+        (moves or not is_only_manager(now, request))
         and parse_token(request.token).cluster == now.cluster
         and request.node in ("", now.node)
         and {*request.roles} in (set(), {*now.roles} - {Role.MANAGER})

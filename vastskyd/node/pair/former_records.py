@@ -14,7 +14,6 @@ log = logging.getLogger(__name__)
 class FormerRecords:
     def __init__(self, identity: Identity, files: PairFiles) -> None:
         self._cluster = identity.cluster
-        self._is_standby = identity.node == identity.standby_manager
         self._files = files
         self._records: ClusterState | None = None
         self._is_member = False
@@ -38,10 +37,10 @@ class FormerRecords:
             log.error("the database from before the takeover cannot be read: %s", error.message)
             return ClusterState()
 
-    def note_desired_state(self) -> None:
+    def note_desired_state(self, *, is_standby: bool) -> None:
         """The host has been readmitted. A standby keeps the database for disks that return later,
         because it holds the same secrets anyway."""
         self._records = None
-        if not (self._is_member or self._is_standby):
+        if not (self._is_member or is_standby):
             self._files.discard_former()
         self._is_member = True

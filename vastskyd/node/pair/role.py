@@ -107,7 +107,12 @@ class PairRole:
         report = PairReport(fence_faults=self._faults)
         if (replication := self._replication) is None:
             return report
-        return replace(report, copy=replication.condition(), cause=replication.cause)
+        return replace(
+            report,
+            copy=replication.condition(),
+            cause=replication.cause,
+            waits_after_boot=replication.waits_after_boot,
+        )
 
     def _records(self) -> ClusterState | None:
         if self.standby is not None:

@@ -49,7 +49,8 @@ def _check_standby(context: PlanningContext, node: Node) -> None:
     if (count := len(candidates(context))) > 2:
         raise ConflictError(
             f"a standby manager is for clusters with two heads, and this one has {count}",
-            hint=f"choose three managers instead, which is safer: {_THREE_MANAGERS}",
+            hint=f"choose three managers instead, which is safer: {_THREE_MANAGERS}; or remove"
+            " a head that is lost: `vastskyctl node remove NODE`",
         )
     if cause := _obstacle(context, context.records.nodes[cluster.manager], node):
         raise ConflictError(f"{node.id} cannot become the standby manager, because {cause}")

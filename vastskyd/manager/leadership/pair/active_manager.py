@@ -99,7 +99,12 @@ class ActiveManager:
     async def take_over(self, request: requests.TakeOver) -> views.Takeover:
         """Ends the wait after a boot."""
         records, standby = self.records(), self._standby()
-        if records is None or not self._replication.is_waiting:
+        if records is None:
+            raise ConflictError(
+                f"the manager {self._node} cannot lead with its records",
+                hint="`vastskyctl status` says why, and what to do",
+            )
+        if not self._replication.is_waiting:
             return views.Takeover(node=self._node, other=self._name, changed=False)
         if standby is not None and not await self._fencer.is_silent(standby):
             raise ConflictError(

@@ -36,6 +36,9 @@ _LIFE_DIGITS = 16
 # How long the manager may wait for this host's disk. With fencing it is longer, because a
 # withdrawal also suspends the automatic takeover.
 _STORE_S, _FENCED_STORE_S = 0.8 * PATIENCE_S, 5.0
+# So many stores in a row that take this long delay a failover by more than ten seconds.
+_SLOW_S, _SLOW_STORES_MAX = 1.5, 3
+_TOO_SLOW = "its system disk is too slow"
 # Nothing waits for a copy that is not synchronous, unless the manager boots meanwhile.
 _BACKGROUND_STORE_S = 60.0
 # Each new attempt can delay the manager again, so the pause doubles while failures recur.
@@ -70,6 +73,7 @@ class RecordCopy:
         self._boot_id = boot_id
         self._life, self._sequence = clock.new_token(_LIFE_DIGITS), 0
         self._position = ("", 0)
+        self._slow_stores = 0
         self._contact: _Contact | None = None
         self._failed_s, self._last_pause_s = -math.inf, 0.0
         self.problem, self.pause_s = "", 0.0
@@ -144,7 +148,7 @@ class RecordCopy:
             self._position = batch.term, batch.number
             self._note_contact(sent, batch.is_synchronous, may_fence)
         else:
-            await self._give_up(self.problem)
+            await self._give_up(_TOO_SLOW)
         return True
 
     async def _fetch(self, may_fence: bool) -> tuple[RecordChanges, _Contact]:
@@ -181,7 +185,7 @@ class RecordCopy:
     # --- storing ----------------------------------------------------------------------------
 
     async def _store(self, batch: RecordChanges, sent: _Contact, may_fence: bool) -> bool:
-        """Returns False if the disk was so slow that this host has withdrawn."""
+        """Returns False if the disk is so slow that this host must withdraw."""
         old = self.state
         new = CopyState(
             history=self._history,
@@ -195,6 +199,7 @@ class RecordCopy:
             return True
         if batch.is_complete:
             self._check_age(batch.changes)
+        began_s = self._clock.monotonic_s()
         storing = asyncio.create_task(
             self._files.save_copy(new, batch.changes, replace=batch.is_complete), name="copy"
         )
@@ -203,12 +208,16 @@ class RecordCopy:
         finally:
             await cancel_all(storing)
         self._read_outline()
+        is_slow = self._clock.monotonic_s() - began_s > _SLOW_S
+        if batch.is_synchronous and not batch.handed_over:
+            self._slow_stores = self._slow_stores + 1 if is_slow else 0
+            return is_in_time and self._slow_stores < _SLOW_STORES_MAX
         return is_in_time
 
     async def _await_disk(self, storing: asyncio.Task[None], limit_s: float | None) -> bool:
         done, _ = await asyncio.wait((storing,), timeout=limit_s)
         while not storing.done():  # repeatedly, because the manager may boot meanwhile
-            await self._withdraw("its system disk is too slow")
+            await self._withdraw(_TOO_SLOW)
             await asyncio.wait((storing,), timeout=_CALL_S)
         storing.result()
         return bool(done)

@@ -81,6 +81,10 @@ class Replication:
         return not (self.may_lead or self._has_left or self._has_stopped)
 
     @property
+    def waits_after_boot(self) -> bool:
+        return not self._lead.alone
+
+    @property
     def must_fence(self) -> bool:
         """Whether only a power-off of the standby ends the hold early."""
         return self.is_paired and self._lead.may_fence and self.may_lead
@@ -137,12 +141,12 @@ class Replication:
     def continue_alone(self, why: str, *, is_off: bool = False) -> None:
         """Ends the hold. With `is_off`, the standby has shut down or lost its power, so the manager
         does not wait for it after a boot either."""
+        lead = Lead(boot_id=self._boot_id, alone=True) if is_off else self._lead
+        self._relax(replace(lead, may_fence=False, is_replicated=False))
         if self.is_paired:
             log.warning("continuing without the standby manager %s: %s", self._standby, why)
         self.is_paired, self._behind_s = False, math.inf
         self._feed.end_term()
-        lead = Lead(boot_id=self._boot_id, alone=True) if is_off else self._lead
-        self._relax(replace(lead, may_fence=False, is_replicated=False))
 
     def allow_start(self) -> None:
         """Lets this manager lead until its host boots again. The hold continues."""
@@ -265,11 +269,14 @@ class Replication:
             self._lead = lead
 
     def _relax(self, lead: Lead) -> None:
-        """Adopts a lead that permits more. If it cannot be stored, the next daemon only waits."""
+        """Adopts a lead that permits more. If it cannot be stored, the next daemon only waits,
+        but must not find the claim that the standby has every commit."""
         try:
             self._save(lead)
         except VastskyError as error:
             log.warning("%s", error.message)
+            if self._lead.is_replicated and not lead.is_replicated:
+                self._files.spoil_lead()
             self._lead = lead
         self._notify()
 
