@@ -61,6 +61,7 @@ class RealHost:
         return self.database.exists
 
     def fill(self) -> None:
+        assert self.state.is_mount(), "only the variant with its own file system can be filled"
         with (self.state / "ballast").open("wb") as ballast:
             os.posix_fallocate(ballast.fileno(), 0, free_bytes(self.state))
 
@@ -237,6 +238,7 @@ async def test_a_full_disk_allows_spoiling_the_lead(host: Host) -> None:
     assert host.restart().lead() == Lead(may_fence=True)
 
 
+@can_be_filled
 async def test_a_daemon_that_starts_on_a_full_disk_finds_its_copy_later(host: Host) -> None:
     await host.files.save_copy(FIRST, ROWS, replace=True)
     host.close()
