@@ -46,7 +46,7 @@ class Administrator:
             self._recovering.add(host)
 
     async def _recover(self, host: str) -> None:
-        if self._site.members[host].manager is not None:
+        if self._site.identities[host].manager == host:
             shown = await self._ask(host, requests.ShowRecovery())
             if shown.recovering:
                 self._counts["recoveries"] += 1
