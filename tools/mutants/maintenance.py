@@ -140,6 +140,14 @@ MUTANTS = (
         f"{_RESTARTS}::test_new_leader_knows_that_its_predecessor_crashed",
     ),
     mutant(
+        "new-leader-fences-at-once",
+        "a new leader fences a head before other hosts can confirm that they reach it",
+        "vastskyd/manager/service.py",
+        ("max(earliest_s, changed_s.get(node, now_s))", "changed_s.get(node, now_s)"),
+        "tests/sim/test_new_manager.py"
+        "::test_new_leader_continues_the_failover_delay_for_at_least_half_of_it[long before]",
+    ),
+    mutant(
         "restart-hides-a-crash",
         "a head that crashes during a restart keeps its volumes for a minute",
         _MONITOR,

@@ -6,7 +6,7 @@ desired states. Nothing is sent before it is durable. Queries are answered durin
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from itertools import islice
 from typing import TypeVar
@@ -107,8 +107,10 @@ class Manager:
         watchdog: Watchdog | None = None,
         *,
         was_tracked: Callable[[NodeId], bool] = lambda _: False,
+        sessions_changed_s: Mapping[NodeId, float] | None = None,
     ) -> None:
-        """`was_tracked` selects the nodes whose sessions this host monitored as a follower."""
+        """`was_tracked` selects the nodes whose sessions this host monitored as a follower, and
+        `sessions_changed_s` has the times at which these last began or ended."""
         self._node = node
         self._store = RecordStore(store, clock)
         self._peers = peers
@@ -151,17 +153,24 @@ class Manager:
         self._returning = ReturningHosts(peers, clock, self._watchdog, self._context, self._readmit)
         self._polls = LongPolls(clock, self._context, self._changes)
         self._knows_all = False
-        self._await_nodes(was_tracked)
+        self._await_nodes(was_tracked, sessions_changed_s or {})
         self._awaited = set(self._state.nodes)
         self._passes, self._passes_s = 0, 0.0
 
-    def _await_nodes(self, was_tracked: Callable[[NodeId], bool]) -> None:
+    def _await_nodes(
+        self, was_tracked: Callable[[NodeId], bool], changed_s: Mapping[NodeId, float]
+    ) -> None:
+        """The absence of a host that has fallen silent began before this manager did. At least half
+        of the failover delay remains, in which other hosts can confirm that they reach it."""
         # All hosts restart their services during a change of managers.
         is_steady = not any(each.new_managers for each in self._state.cluster.values())
         now_s = self._clock.monotonic_s()
+        earliest_s, connected = now_s - self._policy.failover_delay_s / 2, self._peers.connected()
         for node in self._state.nodes:
             inherited = is_steady and was_tracked(node)
-            self._node_status[node] = NodeStatus(since_s=now_s, inherited=inherited)
+            is_silent = inherited and node not in connected and self._peers.fell_silent(node)
+            since_s = max(earliest_s, changed_s.get(node, now_s)) if is_silent else now_s
+            self._node_status[node] = NodeStatus(since_s=since_s, inherited=inherited)
 
     def metrics(self) -> Steps:
         work = (self._passes, self._passes_s, self._store.waited_s)

@@ -172,6 +172,7 @@ class ManagerSupervisor:
             self._issuer,
             self._watchdog,
             was_tracked=self._was_tracked,
+            sessions_changed_s=self._contacts.changed_s,
         )
 
     def _was_tracked(self, node: NodeId) -> bool:

@@ -17,8 +17,11 @@ class FirstContacts:
     def __init__(self, started_s: float) -> None:
         self._started_s = started_s
         self._early: set[NodeId] = set()
+        self.changed_s: dict[NodeId, float] = {}
+        """When each host's session last began or ended."""
 
     def note_session(self, node: NodeId, now_s: float) -> None:
+        self.changed_s[node] = now_s
         if not self.includes(node, now_s):
             self._early.add(node)
 
