@@ -338,6 +338,24 @@ def test_new_leader_continues_the_failover_delay_for_at_least_half_of_it(
 
 
 @simulated(three_managers, limit_s=600)
+async def test_new_leader_that_was_cut_off_itself_begins_the_failover_delay_again(
+    cluster: SimCluster,
+) -> None:
+    """A switch restarts, and the head's port is the last to forward again."""
+    head, *others = await attach_on_leader(cluster)
+    world, epoch = cluster.world, cluster.state_of("v").epoch
+    for name in (head, *others):
+        world.partition(name)
+    await asyncio.sleep(6)
+    world.heal()
+    world.partition(head)
+    await cluster.until("another leads", 30, lambda: world.shared.leader in others)
+    await asyncio.sleep(POLICY.failover_delay_s - 1)
+    assert cluster.state_of("v").epoch == epoch
+    await cluster.until("it has moved", 40, lambda: cluster.attached_on("v") in others)
+
+
+@simulated(three_managers, limit_s=600)
 async def test_new_leader_does_not_fence_a_head_that_another_host_reaches(
     cluster: SimCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -107,10 +107,10 @@ class Manager:
         watchdog: Watchdog | None = None,
         *,
         was_tracked: Callable[[NodeId], bool] = lambda _: False,
-        sessions_changed_s: Mapping[NodeId, float] | None = None,
+        losses_s: Mapping[NodeId, float] | None = None,
     ) -> None:
         """`was_tracked` selects the nodes whose sessions this host monitored as a follower, and
-        `sessions_changed_s` has the times at which these last began or ended."""
+        `losses_s` has the times at which it saw some of them fail."""
         self._node = node
         self._store = RecordStore(store, clock)
         self._peers = peers
@@ -153,23 +153,23 @@ class Manager:
         self._returning = ReturningHosts(peers, clock, self._watchdog, self._context, self._readmit)
         self._polls = LongPolls(clock, self._context, self._changes)
         self._knows_all = False
-        self._await_nodes(was_tracked, sessions_changed_s or {})
+        self._await_nodes(was_tracked, losses_s or {})
         self._awaited = set(self._state.nodes)
         self._passes, self._passes_s = 0, 0.0
 
     def _await_nodes(
-        self, was_tracked: Callable[[NodeId], bool], changed_s: Mapping[NodeId, float]
+        self, was_tracked: Callable[[NodeId], bool], losses_s: Mapping[NodeId, float]
     ) -> None:
         """The absence of a host that has fallen silent began before this manager did. At least half
         of the failover delay remains, in which other hosts can confirm that they reach it."""
         # All hosts restart their services during a change of managers.
         is_steady = not any(each.new_managers for each in self._state.cluster.values())
         now_s = self._clock.monotonic_s()
-        earliest_s, connected = now_s - self._policy.failover_delay_s / 2, self._peers.connected()
+        earliest_s = now_s - self._policy.failover_delay_s / 2
         for node in self._state.nodes:
             inherited = is_steady and was_tracked(node)
-            is_silent = inherited and node not in connected and self._peers.fell_silent(node)
-            since_s = max(earliest_s, changed_s.get(node, now_s)) if is_silent else now_s
+            is_silent = inherited and self._peers.fell_silent(node)
+            since_s = max(earliest_s, losses_s.get(node, now_s)) if is_silent else now_s
             self._node_status[node] = NodeStatus(since_s=since_s, inherited=inherited)
 
     def metrics(self) -> Steps:

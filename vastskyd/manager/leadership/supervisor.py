@@ -163,6 +163,7 @@ class ManagerSupervisor:
         return self._followed_generation() <= (self.records.term or 0)
 
     def _make_manager(self, store: Store) -> Manager:
+        managers, now_s = {m.node for m in self._identity.managers}, self._clock.monotonic_s()
         return Manager(
             self._identity.node,
             store,
@@ -172,7 +173,7 @@ class ManagerSupervisor:
             self._issuer,
             self._watchdog,
             was_tracked=self._was_tracked,
-            sessions_changed_s=self._contacts.changed_s,
+            losses_s=self._contacts.losses_s(managers, self._peers.connected(), now_s),
         )
 
     def _was_tracked(self, node: NodeId) -> bool:

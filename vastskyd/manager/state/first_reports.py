@@ -4,6 +4,9 @@ Until a host has reported, it looks like one that is down or runs an older relea
 rules that would act on that appearance wait for `awaited_hosts`.
 """
 
+import math
+from collections.abc import Set
+
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.ids import NodeId
 
@@ -17,17 +20,29 @@ class FirstContacts:
     def __init__(self, started_s: float) -> None:
         self._started_s = started_s
         self._early: set[NodeId] = set()
-        self.changed_s: dict[NodeId, float] = {}
-        """When each host's session last began or ended."""
+        self._changed_s: dict[NodeId, float] = {}
 
     def note_session(self, node: NodeId, now_s: float) -> None:
-        self.changed_s[node] = now_s
+        self._changed_s[node] = now_s
         if not self.includes(node, now_s):
             self._early.add(node)
 
     def includes(self, node: NodeId, now_s: float) -> bool:
         running_s = now_s - self._started_s
         return node in self._early or running_s >= FIRST_CONTACT_S
+
+    def losses_s(
+        self, managers: Set[NodeId], connected: Set[NodeId], now_s: float
+    ) -> dict[NodeId, float]:
+        """Returns when hosts were lost while this one stayed connected to most managers. Otherwise
+        it may have been cut off itself. The former leader has judged the older losses."""
+        began_s = [self._changed_s.get(each, -math.inf) for each in managers & connected]
+        return {
+            node: lost_s
+            for node, lost_s in self._changed_s.items()
+            if node not in connected and now_s - lost_s < FIRST_CONTACT_S
+            if 2 * sum(each_s < lost_s for each_s in began_s) > len(managers)
+        }
 
 
 def first_report_left_s(context: PlanningContext, node: NodeId) -> float:
