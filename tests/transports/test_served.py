@@ -140,9 +140,15 @@ def test_only_a_first_start_and_an_orderly_stop_wait_for_their_turn(host, monkey
         host.do(*call)
         return "turn" in host.log[:1]
 
-    monkeypatch.setattr(Turns, "turn", lambda _: nullcontext(host.log.append("turn")))
+    def turn(_, *, is_stop=False):
+        stops.append(is_stop)
+        return nullcontext(host.log.append("turn"))
+
+    stops = []
+    monkeypatch.setattr(Turns, "turn", turn)
     assert waits("serve", SHARE)
     assert waits("stop", SHARE)
+    assert stops == [False, True]
     host.do("serve", SHARE)
     assert not waits("withdraw_address", ID)
     assert not waits("serve", SHARE)

@@ -171,6 +171,14 @@ MUTANTS = (
         f"{_POLLS}[user-stopping]",
     ),
     mutant(
+        "stop-waits-behind-hung-turns",
+        "a head that is cut off during a move keeps the addresses of its waiting volumes",
+        "vastskyd/transports/served/turns.py",
+        ("self._wait_while_turns_end() if is_stop else self._wait()", "self._wait()"),
+        "tests/transports/served/test_turns.py"
+        "::test_all_stops_begin_once_the_others_hang[behind stops]",
+    ),
+    mutant(
         "service-poll-trusts-silence",
         "a poll keeps a unit's state although systemd has not confirmed it",
         _POLLED,

@@ -9,17 +9,17 @@ from vastskyd.simulator import loop
 from vastskyd.transports.served.turns import POLL_S, TURN_S, Turns
 
 
-def start_times(proc, durations_s, *, is_idle=False, cancelled=()):
+def start_times(proc, durations_s, *, is_idle=False, is_nice=False, cancelled=(), stops=()):
     """Returns when each start gets its turn on one CPU."""
 
     async def count_time():
         while True:
             ticks = round(clock() * os.sysconf("SC_CLK_TCK"))
-            (proc / "stat").write_text(f"cpu  {ticks} 0 0 {ticks * is_idle} 0 0 0\n")
+            (proc / "stat").write_text(f"cpu  {ticks} {ticks * is_nice} 0 {ticks * is_idle} 0 0\n")
             await asyncio.sleep(POLL_S / 4)
 
     async def start(number):
-        async with turns.turn():
+        async with turns.turn(is_stop=number in stops):
             began_s[number] = round(clock() - zero_s)
             await asyncio.sleep(durations_s[number])
 
@@ -47,6 +47,20 @@ def test_starts_on_a_saturated_cpu_run_in_their_order_of_arrival(tmp_path):
 
 def test_starts_that_leave_the_cpu_idle_delay_no_other(tmp_path):
     assert start_times(tmp_path, [60] * 5, is_idle=True) == dict.fromkeys(range(5), 0)
+
+
+def test_programs_with_a_low_priority_delay_no_start(tmp_path):
+    assert start_times(tmp_path, [60] * 5, is_nice=True) == dict.fromkeys(range(5), 0)
+
+
+def test_stops_wait_for_each_other_while_they_end(tmp_path):
+    assert start_times(tmp_path, [4] * 9, stops=range(9))[8] == 16
+
+
+@pytest.mark.parametrize("stops", [range(9), [8]], ids=["behind stops", "behind starts"])
+def test_all_stops_begin_once_the_others_hang(tmp_path, stops):
+    """Their head may be cut off, so that the next head gets their addresses."""
+    assert start_times(tmp_path, [2, *[60] * 8], stops=stops)[8] == 2 + TURN_S
 
 
 def test_a_hanging_start_loses_its_turn(tmp_path):

@@ -529,7 +529,7 @@ class ServedVolumes:
         applied = directory.applied()
         if applied is not None and applied.volume.serving.mount is not None:
             is_serving = directory.has("announced") and not directory.has("fenced")
-            async with self._turns.turn() if is_serving else nullcontext():
+            async with self._turns.turn(is_stop=True) if is_serving else nullcontext():
                 await self._stop_mounted(applied, directory)
             await older_drop_ins.unbind(volume, directory, self.systemd)
         else:

@@ -8,7 +8,7 @@ a unit to every running systemctl.
 import asyncio
 import os
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
 # Other programs can also saturate the CPUs, while a start waits for a disk or for its service.
@@ -22,9 +22,33 @@ class Turns:
         self._at_once = (cpus or len(os.sched_getaffinity(0))) + 1
         self._queue = asyncio.Lock()
         self._ends_s: list[float] = []
+        self._stops: set[asyncio.Timeout] = set()
 
     @asynccontextmanager
-    async def turn(self) -> AsyncIterator[None]:
+    async def turn(self, *, is_stop: bool = False) -> AsyncIterator[None]:
+        clock = asyncio.get_running_loop().time
+        await (self._wait_while_turns_end() if is_stop else self._wait())
+        self._ends_s.append(end_s := clock() + TURN_S)
+        try:
+            yield
+        finally:
+            self._ends_s.remove(end_s)
+        for patience in self._stops:
+            if not patience.expired():
+                patience.reschedule(clock() + TURN_S)
+
+    async def _wait_while_turns_end(self) -> None:
+        """A waiting volume keeps its address. If the others hang, this head may be cut off, and the
+        next one is about to add that address."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(TURN_S) as patience:
+                self._stops.add(patience)
+                try:
+                    await self._wait()
+                finally:
+                    self._stops.remove(patience)
+
+    async def _wait(self) -> None:
         """Waits until few other volumes have a turn, or until a CPU has been mostly idle."""
         clock = asyncio.get_running_loop().time
         async with self._queue:
@@ -33,17 +57,13 @@ class Turns:
                 await asyncio.sleep(POLL_S)
                 if self._idle_s() - idle_s > (clock() - began_s) / 2:
                     break
-        self._ends_s.append(end_s := clock() + TURN_S)
-        try:
-            yield
-        finally:
-            self._ends_s.remove(end_s)
 
     def _idle_s(self) -> float:
-        """Returns the time that all CPUs have spent idle or waiting for I/O (proc_stat(5))."""
+        """Returns the time that all CPUs have spent idle, waiting for I/O, or on programs with a
+        low priority, which give way to a start (proc_stat(5))."""
         try:
             with self._stat.open("rb") as lines:
-                idle, iowait = map(int, lines.readline().split()[4:6])
+                nice, _, idle, iowait = map(int, lines.readline().split()[2:6])
         except OSError:
             return 0.0
-        return (idle + iowait) / os.sysconf("SC_CLK_TCK")
+        return (nice + idle + iowait) / os.sysconf("SC_CLK_TCK")
