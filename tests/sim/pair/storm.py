@@ -310,9 +310,10 @@ class PairStorm(PairSite):
             with contextlib.suppress(DaemonCrash):
                 await shut_down(self, [host], reboots=self.rng.random() < 0.5)
 
-        work = self._start(stop())
+        work = kernel.spawn(stop())  # it ends with the power
         await asyncio.wait((work,), timeout=_SHUTDOWN_MAX_S)
-        work.cancel()
+        if not (work.cancel() or work.cancelled()):
+            work.result()
         if kernel is self.world.hosts[host].kernel:
             self.world.power_cut(host)
 
