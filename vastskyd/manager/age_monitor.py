@@ -13,11 +13,20 @@ from vastskyd.model.protocol.host_inventory import InventoriedHost
 
 
 class OutdatedError(DamagedError):
-    """The database was rolled back."""
+    """The database was rolled back, or is a standby manager's outdated copy."""
+
+
+class OutdatedCopyError(OutdatedError):
+    """The standby manager has taken over with an outdated copy."""
 
 
 def check_age(records: ClusterState) -> None:
     for each in records.generation.values():
+        if each.outdated_by and each.former_terms and not each.terms:  # it has never led
+            raise OutdatedCopyError(
+                "it has taken over with an outdated copy of them: the former manager had continued"
+                f" alone, and {each.outdated_by} has followed its later changes"
+            )
         if each.outdated_by:
             raise OutdatedError(
                 f"its database is older than what {each.outdated_by} has recorded, as after a"

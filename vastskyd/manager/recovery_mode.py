@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterator
 
 import msgspec
 
-from vastskyd.manager.age_monitor import OutdatedError, rejoin_error
+from vastskyd.manager.age_monitor import OutdatedCopyError, OutdatedError, rejoin_error
 from vastskyd.manager.features.table import EXTENSIONS
 from vastskyd.manager.inventories import read_inventory
 from vastskyd.manager.rebuild.hosts import RebuildInput
@@ -62,6 +62,7 @@ LOST_NOTE = (
     " set them again afterwards"
 )
 _ROLLBACK_NOTE = "the rollback has undone later changes to policies, backup targets and schedules"
+_COPY_NOTE = "later changes to policies, backup targets and schedules are not in the copy"
 NEXT = (
     "`vastskyctl cluster recover` rebuilds them from what the hosts and their disks report;"
     " until then, volumes stay attached, but nothing fails over"
@@ -317,7 +318,7 @@ class RecoveryMode:
         if self._left_behind():
             yield f"{self._identity.node} becomes the only manager until three heads are online"
         if isinstance(self._why, OutdatedError):
-            yield _ROLLBACK_NOTE
+            yield _COPY_NOTE if isinstance(self._why, OutdatedCopyError) else _ROLLBACK_NOTE
         if not self._before.cluster:
             yield LOST_NOTE
 
@@ -350,6 +351,7 @@ class RecoveryMode:
                 " otherwise two clusters may serve the same volumes (a split brain)"
             )
         yield from self._stale_volumes(rebuilt)
+        yield from self._stopped_services(rebuilt)
         if heads := self._absent_heads(rebuilt):
             yield unfound_volumes_note(heads, lost_mirrors(rebuilt.records))
         is_backup = not self._are_recent and bool(self._before.generation)
@@ -360,6 +362,17 @@ class RecoveryMode:
             yield (
                 f"the last event in {source} is from {shown_time(time_s)} ({age} ago): any later"
                 " backup targets, schedules and policies are lost, even if other managers return"
+            )
+
+    def _stopped_services(self, rebuilt: Rebuilt) -> Iterator[str]:
+        """Any other takeover starts them, so the administrator expects this one to."""
+        if not isinstance(self._why, OutdatedCopyError):
+            return
+        served = (each for each in rebuilt.records.volumes.values() if each.serving)
+        for name in sorted(each.name for each in served if each.user_attachment() is None):
+            yield (
+                f"volume {name} stays detached, and is not served until you attach it:"
+                f" `vastskyctl volume attach {name} HEAD`"
             )
 
     def _absent_heads(self, rebuilt: Rebuilt) -> list[str]:

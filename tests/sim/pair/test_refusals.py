@@ -107,11 +107,31 @@ async def test_an_outdated_copy_needs_force_and_leads_to_a_recovery(site):
     site.world.full_stores.clear()
     assert "n2 has followed later records" in await site.refusal("n2", requests.TakeOver())
     assert (await site.take_over("n2", force=True)).needs_recovery
-    assert "cluster recover" in (await site.await_problem("database")).message
+    problem = (await site.await_problem("database")).message
+    assert "cluster recover" in problem
+    assert "outdated copy" in problem
     await asyncio.sleep(20)
-    await site.ctl("cluster recover --allow-missing", "n2")
+    assert "rollback" not in problem + await site.ctl("cluster recover --allow-missing", "n2")
     await site.write_on("n2", "b", "later")
     site.boot("n1")
     await site.await_health()
     await site.ledger.check("later", "n2")
     await site.crash_and_take_over()
+
+
+@paired()
+async def test_a_recovery_from_an_outdated_copy_names_the_services_that_stay_stopped(site):
+    site.world.full_stores["n2"] = None
+    await site.ctl("volume create later 16M --attach n2")
+    site.world.power_cut("n1")
+    site.world.full_stores.clear()
+    await site.reboot("n2")
+    await site.take_over("n2", force=True)
+    await asyncio.sleep(20)
+    shown = await site.ctl("cluster recover --allow-missing", "n2")
+    assert "volume later stays detached" not in shown
+    site.boot("n1")
+    await site.await_health()
+    for name in ("a", "b"):
+        assert f"`vastskyctl volume attach {name} HEAD`" in shown
+        await site.ctl(f"volume attach {name} n2")
