@@ -120,7 +120,7 @@ MUTANTS = (
         "epoch-not-raised",
         "a volume moves without a new epoch",
         _MOVING,
-        ("epoch = volume.epoch + 1", "epoch = max(1, volume.epoch)"),
+        ("epoch = volume.next_epoch", "epoch = max(1, volume.epoch)"),
         f"{_MOVES}::test_each_attachment_has_an_epoch_of_its_own",
     ),
     mutant(

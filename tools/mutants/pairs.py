@@ -5,6 +5,7 @@ from tools.mutants.mutant import mutant
 _PAIR = "vastskyd/manager/leadership/pair/"
 _FENCED = "tests/sim/pair/test_fenced_takeover.py::test_"
 _FINDINGS = "tests/sim/pair/test_storm_findings.py::test_"
+_RETURNING = "tests/sim/pair/test_returning_histories.py::test_"
 _STORAGE = "tests/sim/pair/test_storage_hosts.py::test_a_storage_host_that_"
 
 MUTANTS = (
@@ -85,6 +86,20 @@ MUTANTS = (
         "vastskyd/manager/rebuild/readmission.py",
         ("if len(own) < len(known):", "if False:"),
         _FINDINGS + "a_clone_gives_up_the_new_legs_that_its_second_volume_has_taken",
+    ),
+    mutant(
+        "pair-foreign-epoch",
+        "an attachment gets an epoch with which the former manager's head still has devices",
+        "vastskyd/model/cluster/records.py",
+        ("max(self.epoch, self.foreign_epoch) + 1", "self.epoch + 1"),
+        _RETURNING + "a_move_to_the_former_manager_does_not_reuse_its_epoch",
+    ),
+    mutant(
+        "pair-extended",
+        "a readmission releases the segments that the former manager has added to a volume",
+        "vastskyd/manager/rebuild/readmission.py",
+        ("if self._is_paired and self._was_extended(volume, rebuilt):", "if False:"),
+        _RETURNING + "a_waiting_volume_keeps_the_size_that_the_former_manager_gave_it",
     ),
     mutant(
         "pair-release",

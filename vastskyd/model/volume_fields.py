@@ -104,4 +104,5 @@ VOLUME_FIELDS: Final = {
     "followed_by": VolumeField(8, Kept.ALWAYS, stored=True),
     "missing_followers": VolumeField(8, Kept.ALWAYS),
     "given_up": VolumeField(8, Kept.ALWAYS, stored=True),
+    "foreign_epoch": VolumeField(8, Kept.NEVER),
 }

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from vastskyd.manager.rebuild.inventory_index import LocatedExtent
 from vastskyd.manager.state.cluster_state import Transaction
 from vastskyd.model.cluster.disks import ExtentState
-from vastskyd.model.cluster.records import Segment
+from vastskyd.model.cluster.records import Segment, Volume
 from vastskyd.model.protocol.host_inventory import StackInventory
 
 
@@ -33,3 +33,15 @@ def without_unfinished_growth(
     for extent in sorted(records.extents.keys() & new):
         records.update(records.extents[extent], state=ExtentState.RELEASED)
     return segments[:count]
+
+
+def has_more(volume: Volume, other: Volume) -> bool:
+    """Returns whether the volume has segments, bytes or steps of its pool that `other` lacks."""
+    if len(volume.segments) > len(other.segments) + len(other.growing):
+        return True
+    is_larger = volume.size_bytes > other.size_bytes and not other.growing
+    return is_larger or _steps(volume) > _steps(other)
+
+
+def _steps(volume: Volume) -> int:
+    return volume.pool.last - volume.pool.skipped if volume.pool else 0

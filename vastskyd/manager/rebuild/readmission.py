@@ -14,6 +14,7 @@ from vastskyd.manager.derived.desired_state import extent_spec
 from vastskyd.manager.rebuild.ages import is_copy_on
 from vastskyd.manager.rebuild.attached_segments import CURRENT, is_wiping
 from vastskyd.manager.rebuild.groups import settle_groups
+from vastskyd.manager.rebuild.growth import has_more
 from vastskyd.manager.rebuild.histories import vacancy
 from vastskyd.manager.rebuild.hosts import RebuildInput
 from vastskyd.manager.rebuild.inventory_index import InventoryIndex
@@ -123,6 +124,7 @@ class _Readmission:
     def __init__(self, context: PlanningContext, hosts: Hosts) -> None:
         self._context, self._records, self._hosts = context, context.records, hosts
         self._found = InventoryIndex.of(hosts)
+        self._is_paired = bool(self._records.pair)
         self._expected = [e for disk in self._found.disks for e in self._records.extents_on(disk)]
         self._affected = {*self._found.volumes, *(each.volume for each in self._expected)}
         self._affected |= self._found.deleted & self._records.volumes.keys()
@@ -161,6 +163,8 @@ class _Readmission:
         for each in sorted(self._affected.difference(taken) & records.volumes.keys()):
             for segment in records.volumes[each].active_segments():
                 self._check_legs(records.volumes[each], segment)
+            kept = records.volumes[each]
+            records.update(kept, foreign_epoch=self._foreign_epoch(kept, kept))
         self._release_unused()
         for note in (*settle_services(records, taken), *settle_groups(records, taken)):
             self._context.event(Severity.WARNING, "volume-recovered", "", note)
@@ -268,12 +272,20 @@ class _Readmission:
             return not self._is_obsolete(rebuilt.id)
         if is_waiting(self._context, volume) or self._was_copied(volume, rebuilt):
             return True
+        if self._is_paired and self._was_extended(volume, rebuilt):
+            return True
         return any(
             self._is_ahead(volume, segment, leg)
             for segment in volume.active_segments()
             for leg in segment.legs
             if leg.state in CURRENT
         )
+
+    def _was_extended(self, volume: Volume, rebuilt: Volume) -> bool:
+        """Returns whether the former manager has added to a volume that still relies on a returned
+        leg. Growth and the steps of a pool change no revision, and a takeover leaves no doubt."""
+        in_sync = (leg for segment in volume.segments for leg in segment.in_sync())
+        return any(leg in self._found.extents for leg in in_sync) and has_more(rebuilt, volume)
 
     def _was_copied(self, clone: Volume, rebuilt: Volume) -> bool:
         """Returns whether the other side has moved a segment from the source to a returned disk."""
@@ -345,7 +357,13 @@ class _Readmission:
         store, others = rebuilt.store, records.volumes.values()
         if store and any(each.store and each.store.name == store.name for each in others):
             store = replace(store, name=f"{store.name[:_STORE_NAME_KEPT]}-{rebuilt.id[:4]}")
-        self._attach(replace(rebuilt, name=name, uses=uses, store=store), old)
+        volume = replace(rebuilt, name=name, uses=uses, store=store)
+        self._attach(replace(volume, foreign_epoch=self._foreign_epoch(volume, old)), old)
+
+    def _foreign_epoch(self, volume: Volume, old: Volume | None) -> int:
+        found = self._found.epoch(volume.id) if self._is_paired else 0
+        epoch = max(found, old.foreign_epoch if old else 0)
+        return epoch if epoch > volume.epoch else 0
 
     def _report(self, volume: Volume, *, is_new: bool) -> None:
         context, found = self._context, self._rebuilt.volumes[volume.id]

@@ -30,6 +30,7 @@ from vastskyd.model.ids import NodeId
 from vastskyd.model.manager_role import with_manager_role
 from vastskyd.model.ondisk.disk_metadata import DiskDescription, ExtentRecord
 from vastskyd.model.revisions import first_revision, generation_after_rebuild
+from vastskyd.model.state.desired_state import RecoveryMetadata
 from vastskyd.model.state.quorum import spare_legs
 
 _NAMED_MAX = 100
@@ -215,8 +216,12 @@ def with_last_commits(former: ClusterState, disk: DiskDescription) -> DiskDescri
         if extent is None or extent.disk != known.id or former.leg_of(extent) is None:
             return record
         spec = extent_spec(context, known, extent)
-        if spec.recovery.set_revision <= record.set_revision:
+        if _progress(spec.recovery) <= _progress(record):
             return record
         return replace(record, epoch=max(record.epoch, spec.epoch), **asdict(spec.recovery))
 
     return replace(disk, extents=tuple(map(updated, disk.extents)))
+
+
+def _progress(record: ExtentRecord | RecoveryMetadata) -> tuple[int, int, int]:
+    return record.set_revision, record.pool.last if record.pool else 0, record.volume_size_bytes

@@ -15,6 +15,7 @@ from vastskyd.manager.state.leg_status import (
     volume_status,
 )
 from vastskyd.manager.state.managers.former import old_manager_caution
+from vastskyd.manager.state.managers.pair import awaits_readmission
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState
 from vastskyd.model.cluster.parity import is_journal
@@ -314,7 +315,7 @@ def is_waiting(context: PlanningContext, volume: Volume) -> bool:
 def waiting_error(context: PlanningContext, volume: Volume) -> ConflictError | None:
     """Missing disks may use the numbers of the next segments and thin devices already."""
     if not (is_waiting(context, volume) or was_not_found(context.records, volume)):
-        return None
+        return _readmission_error(context, volume)
     attach = (
         f"start their hosts{old_manager_caution(context.records)}, or attach it first:"
         f" `vastskyctl volume attach {volume.name} HEAD`"
@@ -323,6 +324,19 @@ def waiting_error(context: PlanningContext, volume: Volume) -> ConflictError | N
         f"volume {volume.name} is waiting for disks that the recovery did not find",
         hint=unseen_disks_advice(context, volume) or attach,
     )
+
+
+def _readmission_error(context: PlanningContext, volume: Volume) -> ConflictError | None:
+    """A takeover leaves no doubt, but the former manager may have continued alone all the same."""
+    for segment in volume.segments if context.records.pair else ():
+        legs = segment.in_sync()
+        if legs and all(awaits_readmission(context, leg) for leg in legs):
+            nodes = sorted({disk.node for disk in map(context.records.disk_of, legs) if disk})
+            return ConflictError(
+                f"volume {volume.name} is waiting for {join_names(nodes)} to rejoin",
+                hint="start the missing hosts, and try again",
+            )
+    return None
 
 
 def _stale_legs_hint(context: PlanningContext, volume: Volume, on: Attachment) -> str:

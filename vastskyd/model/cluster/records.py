@@ -531,6 +531,13 @@ class Volume(SparseRecord):
     """Those of them that a recovery has not found. Its units do not start without them."""
     given_up: tuple[VolumeId, ...] = ()
     """The identities of missing followers that must not rejoin when they return."""
+    foreign_epoch: int = 0
+    """An epoch above `epoch` that the other manager of a pair has issued. Its head may still have
+    devices with that epoch, and would take them for those of a new attachment."""
+
+    @property
+    def next_epoch(self) -> int:
+        return max(self.epoch, self.foreign_epoch) + 1
 
     @property
     def repository(self) -> VolumeId:

@@ -79,7 +79,7 @@ def begin_attachment(
     `head` assembles the volume once the storage hosts have recorded the epoch. With `mending`, the
     attachment is for repair only.
     """
-    epoch = volume.epoch + 1
+    epoch = volume.next_epoch
     last = head_with_access(volume.attachment)
     is_moving = after is not None and (after.head != head or after.then not in (None, head))
     due_s = after.due_s if after and is_moving else None
@@ -280,7 +280,7 @@ def fence_dead_head(context: PlanningContext, volume: Volume) -> None:
             return
         changed = None  # the head could not write to the volume yet
     else:
-        volume = msgspec.structs.replace(_lost_by(volume, attachment.head), epoch=volume.epoch + 1)
+        volume = msgspec.structs.replace(_lost_by(volume, attachment.head), epoch=volume.next_epoch)
         changed = msgspec.structs.replace(
             attachment,
             epoch=volume.epoch,
