@@ -6,7 +6,7 @@ import os
 import pytest
 
 from vastskyd.simulator import loop
-from vastskyd.transports.served.turns import POLL_S, TURN_S, Turns
+from vastskyd.transports.served.turns import POLL_S, STOP_PATIENCE_S, STOP_WAIT_MAX_S, TURN_S, Turns
 
 
 def start_times(proc, durations_s, *, is_idle=False, is_nice=False, cancelled=(), stops=()):
@@ -57,10 +57,14 @@ def test_stops_wait_for_each_other_while_they_end(tmp_path):
     assert start_times(tmp_path, [4] * 9, stops=range(9))[8] == 16
 
 
+def test_no_stop_waits_for_as_long_as_a_shutdown_does(tmp_path):
+    assert start_times(tmp_path, [4] * 30, stops=range(30))[29] == STOP_WAIT_MAX_S
+
+
 @pytest.mark.parametrize("stops", [range(9), [8]], ids=["behind stops", "behind starts"])
 def test_all_stops_begin_once_the_others_hang(tmp_path, stops):
     """Their head may be cut off, so that the next head gets their addresses."""
-    assert start_times(tmp_path, [2, *[60] * 8], stops=stops)[8] == 2 + TURN_S
+    assert start_times(tmp_path, [2, *[60] * 8], stops=stops)[8] == 2 + STOP_PATIENCE_S
 
 
 def test_a_hanging_start_loses_its_turn(tmp_path):

@@ -14,6 +14,10 @@ from pathlib import Path
 # Other programs can also saturate the CPUs, while a start waits for a disk or for its service.
 TURN_S = 10.0
 POLL_S = 0.1
+# Well below the time after which another head takes the address of one that is cut off.
+STOP_PATIENCE_S = 5.0
+# Below the time for which a shutdown waits for a move without progress.
+STOP_WAIT_MAX_S = 20.0
 
 
 class Turns:
@@ -35,13 +39,16 @@ class Turns:
             self._ends_s.remove(end_s)
         for patience in self._stops:
             if not patience.expired():
-                patience.reschedule(clock() + TURN_S)
+                patience.reschedule(clock() + STOP_PATIENCE_S)
 
     async def _wait_while_turns_end(self) -> None:
         """A waiting volume keeps its address. If the others hang, this head may be cut off, and the
         next one is about to add that address."""
         with suppress(TimeoutError):
-            async with asyncio.timeout(TURN_S) as patience:
+            async with (
+                asyncio.timeout(STOP_WAIT_MAX_S),
+                asyncio.timeout(STOP_PATIENCE_S) as patience,
+            ):
                 self._stops.add(patience)
                 try:
                     await self._wait()
