@@ -92,6 +92,9 @@ AREAS = {
         "/test_managers_ /test_readme_managers_ /test_matrix_manager_ /test_site_"
         " /test_replacement_ /test_matrix_only_manager_",
     ),
+    "pair": Area(
+        "pair takeover.py kernel/fence_ tools/lab/power.py", "/test_pair_lab /test_fence_agents_"
+    ),
     "recovery": Area(
         "recover manager/rebuild/ supervisor.py node/managers.py bootstrap.py from_disks",
         "/test_readme_recovery_ /test_readme_reinstallation_ /test_readme_reversions_"

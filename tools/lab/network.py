@@ -104,14 +104,18 @@ class Segments:
         """Makes all ports drop larger frames, like a switch. The guests are not notified."""
         self._batch([f"link set {tap} mtu {mtu}" for taps in self._taps.values() for tap in taps])
 
-    def new_socket(self, kind: socket.SocketKind = socket.SOCK_STREAM) -> socket.socket:
+    def new_socket(
+        self,
+        kind: socket.SocketKind = socket.SOCK_STREAM,
+        family: socket.AddressFamily = socket.AF_INET,
+    ) -> socket.socket:
         """Returns a new socket in the namespace, which a temporary thread enters for that."""
 
         def create() -> socket.socket:
             with Path("/run/netns", self.name).open() as namespace:
                 if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), 0) != 0:
                     raise OSError(ctypes.get_errno(), f"cannot enter {self.name}")
-            return socket.socket(type=kind)
+            return socket.socket(family, kind)
 
         with ThreadPoolExecutor(1) as thread:
             return thread.submit(create).result()

@@ -50,6 +50,7 @@ RPM = "../packages/test_rpm_lab.py"
 PROCEDURES = [
     "alone/test_fence_agents_lab.py",
     "apart/test_groups_lab.py",
+    "apart/test_pair_lab.py",
     "apart/test_readme_clients_lab.py",
     "apart/test_readme_managers_lab.py",
     "apart/test_readme_recovery_lab.py",
