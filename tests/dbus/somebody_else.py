@@ -42,7 +42,7 @@ async def main():
     bus = await MessageBus({address!r}).connect()
     for path, interface, name, signature in {calls!r}:
         body = [dict() if kind == "a{{sv}}" else 0.0 if kind == "d" else 1 if kind in "tx" else
-                [] if kind == "as" else True if kind == "b" else {texts!r}.get(name, "m1")
+                [] if kind.startswith("a") else True if kind == "b" else {texts!r}.get(name, "m1")
                 for kind in signature]
         if name == "CreatePolicy":
             body[0] = dict(name=Variant("s", "all"))

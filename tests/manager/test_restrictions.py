@@ -116,7 +116,7 @@ WITHOUT_VOLUMES = """
     revoke_tokens
     resume_node retire_disk set_cluster set_cluster_cache set_cluster_copies set_cluster_transport
     set_unencrypted_transports
-    set_smart_ignored
+    set_smart_ignored set_standby_manager set_fence_devices
     set_copies_apart set_disk_class set_key set_managers set_node set_storage_trust set_store
     set_store_spread set_store_weight
 """

@@ -54,7 +54,8 @@ async def test_each_host_serves_what_it_knows(cluster: SimCluster) -> None:
     scraper.statistics.by_device = {"/dev/vastsky/v": IO, "/dev/sda": IO}
     with scraper.endpoint:
         found = {host: scraper.scrape(host) for host in ("h1", "h2", "s2")}
-    absent = OF_STORES | OF_MOUNTS | {"vastsky_volume_lost_bytes"}
+    absent = OF_STORES | OF_MOUNTS
+    absent |= {"vastsky_volume_lost_bytes", "vastsky_standby_manager_copy_state"}
     assert names(found["h1"]) == names_of("each host", "the manager") - absent
     assert names(found["h2"]) == names_of("each host", "heads") - OF_STORES
     assert names(found["s2"]) == names_of("each host", "storage hosts")

@@ -48,8 +48,9 @@ def end_pair(context: PlanningContext, cause: str = "") -> None:
     if not (cluster.managers or cluster.new_managers):
         for kept in list(records.authority.values()):
             records.delete(kept)
-    message = f"{standby} is no longer the standby manager" + (f", because {cause}" * bool(cause))
-    severity = Severity.WARNING if cause else Severity.INFO
-    context.event(severity, "standby-manager-set", standby, message)
+    message = f"{standby} is no longer the standby manager"
     if cause:
-        context.warnings.append(message)
+        context.warnings.append(f"{message}, because {cause}")
+        context.event(Severity.WARNING, "pair-ended", standby, context.warnings[-1])
+    else:
+        context.event(Severity.INFO, "standby-manager-set", standby, message)
