@@ -395,6 +395,7 @@ class PairStorm(PairSite):
             await self._restore_settings()
             status = await self.shown_status()
             await self._delete_lost_clones(status)
+            await self._recover_again(status)
             if problem := self._problem_in(status):
                 healthy_s = self.world.now_s()
                 assert healthy_s - began_s < HEALTHY_WITHIN_S, f"not healthy: {problem}"
@@ -414,6 +415,14 @@ class PairStorm(PairSite):
             advice = f"`vastskyctl volume delete {name}`"
             if any("without its snapshot" in each and advice in each for each in status.problems):
                 await self._request(self.manager, requests.DeleteVolume(volume=name))
+
+    async def _recover_again(self, status: views.ClusterStatus | None) -> None:
+        """A recovery that has lost the database knows a missing host only by its name."""
+        problems = status.problems if status and self.counts["recoveries"] else ()
+        if any("`vastskyctl cluster recover --again`" in each for each in problems):
+            await self._request(self.manager, requests.BeginRecovery())
+            await asyncio.sleep(30)
+            await self._request(self.manager, requests.FinishRecovery())
 
     def _problem_in(self, status: views.ClusterStatus | None) -> str:
         if status is None:
