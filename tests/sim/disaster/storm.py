@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import random
 from collections.abc import Awaitable, Callable
+from unittest.mock import patch
 
 from tests.sim.disaster.administrator import Administrator
 from tests.sim.disaster.ledger import GRAINS, READ_WITHIN_S, Ledger
@@ -57,7 +58,9 @@ class DisasterStorm:
                 if trace is not None:
                     trace.extend(storm.world.trace)
 
-        loop.run(main())
+        # That note's request would shift all later timing, and with it the seeds that found faults.
+        with patch("vastskyd.cli.commands.cluster.group.advise_two_hosts"):
+            loop.run(main())
 
     async def run(self) -> None:
         await self._set_up()

@@ -23,6 +23,9 @@ class FirstContacts:
         self._changed_s: dict[NodeId, float] = {}
 
     def note_session(self, node: NodeId, now_s: float) -> None:
+        # An older change counts like none, and the hosts that have left must not accumulate.
+        since_s = now_s - FIRST_CONTACT_S
+        self._changed_s = {each: at_s for each, at_s in self._changed_s.items() if at_s > since_s}
         self._changed_s[node] = now_s
         if not self.includes(node, now_s):
             self._early.add(node)
