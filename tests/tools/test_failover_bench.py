@@ -158,6 +158,16 @@ def test_no_device_name_begins_with_another():
 
 
 @pytest.mark.parametrize("layout", LAYOUTS.values())
+def test_only_a_pair_has_no_quorum_and_delays_the_fence_of_its_first_host(layout):
+    fences = {host: {} for host in layout.hosts}
+    cib = ElementTree.fromstring(pacemaker_config.cib(layout, FILE_SYSTEMS, fences))
+    delays = [each.get("id") for each in cib.iterfind(".//nvpair[@name='pcmk_delay_base']")]
+    has_two = len(layout.hosts) == 2
+    assert delays == ["fence-host1-pcmk_delay_base"] * has_two
+    assert ("two_node: 1" in pacemaker_config.corosync(layout)) == has_two
+
+
+@pytest.mark.parametrize("layout", LAYOUTS.values())
 def test_only_the_heads_have_replicas(layout):
     disks = {host: f"/dev/{host}-disk" for host in layout.heads}
     resource = pacemaker_config.drbd(layout, FileSystem(2), disks)

@@ -29,15 +29,22 @@ class Layout:
     def heads(self) -> tuple[str, str]:
         return self.survivor, self.failing
 
+    @property
+    def is_pair(self) -> bool:
+        """Whether no third host votes, so that both candidates need fence devices."""
+        return len(self.hosts) == len(self.heads)
+
     def disks(self, count: int) -> dict[str, list[Disk]]:
         disk = Disk(DISK, (count + 1) * (SIZE_MIB + _METADATA_MIB) * MIB)
         return {host: [disk] if host in self.heads else [] for host in self.hosts}
 
 
-_THREE = ("host1", "host2", "host3")
+_TWO, _THREE = ("host1", "host2"), ("host1", "host2", "host3")
 LAYOUTS = {
     "leader": Layout("three hosts, whose coordinator fails", _THREE, "host1", "host2"),
     "follower": Layout("three hosts, whose coordinator survives", _THREE, "host2", "host1"),
+    "pair": Layout("two hosts, whose coordinator fails", _TWO, "host1", "host2"),
+    "pair-standby": Layout("two hosts, whose coordinator survives", _TWO, "host2", "host1"),
 }
 
 

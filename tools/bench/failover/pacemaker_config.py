@@ -23,6 +23,7 @@ totem {{
 }}
 quorum {{
     provider: corosync_votequorum
+    two_node: {two_node}
 }}
 logging {{
     to_syslog: yes
@@ -137,6 +138,11 @@ _ONLY_VOTES = """
 <rsc_location id="{host}-only-votes" node="{host}" score="-INFINITY"
     rsc-pattern="^(replicas|service)-" resource-discovery="never"/>
 """
+_FENCED_BY_OTHER = """
+<rsc_location id="{host}-fenced-by-other" node="{host}" score="-INFINITY" rsc="fence-{host}"/>
+"""
+# The delay of the guide's final configuration. It lets this host win when only the network fails.
+_FAVOURED = {"pcmk_delay_base": "5s"}
 _NOT_PROMOTED = """
 <rsc_location id="{id}" node="{host}" score="-INFINITY" rsc-pattern="^replicas-" role="Promoted"/>
 """
@@ -151,7 +157,7 @@ def corosync(layout: Layout) -> str:
         _COROSYNC_NODE.format(host=host, id=n + 1, first=address("A", n), second=address("B", n))
         for n, host in enumerate(layout.hosts)
     )
-    return _COROSYNC.format(nodes="".join(nodes))
+    return _COROSYNC.format(nodes="".join(nodes), two_node=int(layout.is_pair))
 
 
 def drbd(layout: Layout, file_system: FileSystem, disks: Mapping[str, str]) -> str:
@@ -182,8 +188,11 @@ def cib(
     """`fences` has the fence agent's options for each host. The constraint INITIAL_BAN makes the
     file systems start on the survivor."""
     nodes = [f'<node id="{n}" uname="{host}"/>' for n, host in enumerate(layout.hosts, 1)]
-    resources = [_fence_device(host, options) for host, options in fences.items()]
     constraints = [_NOT_PROMOTED.format(id=INITIAL_BAN, host=layout.failing)]
+    if layout.is_pair:
+        fences = {**fences, layout.hosts[0]: {**fences[layout.hosts[0]], **_FAVOURED}}
+        constraints += [_FENCED_BY_OTHER.format(host=host) for host in layout.hosts]
+    resources = [_fence_device(host, options) for host, options in fences.items()]
     constraints += [_ONLY_VOTES.format(host=h) for h in layout.hosts if h not in layout.heads]
     for each in file_systems:
         names = {"name": each.name, "minor": _FIRST_MINOR + each.number, "address": each.address}

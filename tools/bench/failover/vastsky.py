@@ -1,7 +1,8 @@
 """Serves the file systems with Vastsky's defaults, as the guide to services does."""
 
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
+from functools import partial
 from pathlib import Path
 
 from tools.bench.failover.layouts import DISK, MEMORY_MIB, SIZE_MIB, Candidate, FileSystem, Layout
@@ -9,8 +10,10 @@ from tools.cluster.cluster import Cluster, clock_offset_s, eventually, unite
 from tools.cluster.hosts import Hosts
 from tools.lab.guest import Guest
 from tools.lab.lab import Lab
+from tools.lab.power import AGENT, AGENT_PACKAGE, PowerOn, PowerSwitch, power_switch
 from vastskyd.model.api import views
 from vastskyd.model.cluster.serving import ServiceState
+from vastskyd.model.state.pair_report import CopyCondition
 
 _LIMIT_S = 600
 
@@ -20,10 +23,33 @@ class Vastsky:
 
     def __init__(self, lab: Lab, layout: Layout) -> None:
         self._layout = layout
-        self._cluster = Cluster(lab, Hosts(lab, heads=layout.hosts, stores=()))
+        # The test of its fence device moves a pair's manager from the founder to the other host.
+        heads = layout.hosts[::-1] if layout.is_pair else layout.hosts
+        self._cluster = Cluster(lab, Hosts(lab, heads=heads, stores=()))
 
-    def set_up(self, file_systems: Sequence[FileSystem]) -> None:
+    def create_cluster(self) -> None:
         unite(self._cluster.hosts, DISK)
+
+    def set_up_fencing(self, switch: PowerSwitch) -> None:
+        cluster, (manager, standby) = self._cluster, self._cluster.hosts.heads
+        cluster.ctl(f"cluster set --standby-manager {standby}", _LIMIT_S)
+        for host, other in ((standby, manager), (manager, standby)):
+            lines = (f"{name}={value}\n" for name, value in switch.agent_options(host).items())
+            command = f"vastskyctl node set {host} --fence {AGENT} --fence-options-file -"
+            cluster[other].run(command, _LIMIT_S, stdin="".join(lines).encode())
+            cluster[host].run("sync", _LIMIT_S)
+            cluster[other].run(f"vastskyctl node fence {host} --yes", _LIMIT_S)
+            eventually(f"{host} is switched on", partial(switch.is_switched_on, host), _LIMIT_S)
+            switch.boot(host)
+            _load_aes_driver(cluster[host])
+            eventually("the standby has a copy", self._is_synchronized, _LIMIT_S)
+
+    def _is_synchronized(self) -> bool:
+        status = self._cluster.hosts.status()
+        are_online = status.nodes_online == len(self._layout.hosts)
+        return are_online and status.standby_copy == CopyCondition.SYNCHRONIZED
+
+    def serve(self, file_systems: Sequence[FileSystem]) -> None:
         hosts = self._layout.hosts
 
         def serve_part(guest: Guest) -> None:
@@ -82,8 +108,13 @@ def _load_aes_driver(guest: Guest) -> None:
 def start(
     debs: Sequence[Path], layout: Layout, file_systems: Sequence[FileSystem]
 ) -> Iterator[tuple[Lab, Candidate]]:
-    with Lab(memory_mib=MEMORY_MIB) as lab:
+    packages = (AGENT_PACKAGE,) if layout.is_pair else ()
+    with Lab(memory_mib=MEMORY_MIB, packages=packages) as lab, ExitStack() as stack:
         lab.up(layout.disks(len(file_systems)), debs, _load_aes_driver)
         candidate = Vastsky(lab, layout)
-        candidate.set_up(file_systems)
+        candidate.create_cluster()
+        if layout.is_pair:  # a booting guest would compete with the recovery for the CPUs
+            switch = stack.enter_context(power_switch(lab, power_on=PowerOn.RECORD))
+            candidate.set_up_fencing(switch)
+        candidate.serve(file_systems)
         yield lab, candidate
