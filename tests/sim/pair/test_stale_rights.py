@@ -155,7 +155,7 @@ def test_a_commit_that_the_fenced_manager_never_acted_on_causes_no_second_volume
     async def story(site):
         former, standby = site.manager, site.standby
         site.devices.dead.add(standby)
-        await asyncio.sleep(LONG_S)  # so that no other commit comes first
+        await asyncio.sleep(LONG_S + 10)  # so that no other commit comes first
         site.world.partition(former)
         site.world.spawn(site.ledger.write(former, "a", 0))
         await site.write_on(standby, "a", "b")

@@ -31,6 +31,8 @@ from vastskyd.ports.watchdog import Watchdog
 log = logging.getLogger(__name__)
 
 _CHECK_S = QUERY_S + 10.0
+# After a takeover, an agent would compete for the CPU with the volumes that fail over.
+_FIRST_QUERY_S = 10.0
 
 
 class PairRole:
@@ -53,6 +55,7 @@ class PairRole:
         self._fencer = Fencer(ports.make_agents(), peers, clock, links, self._export_port)
         self._faults: tuple[str, ...] = ()
         self._queried: tuple[list[FenceDevice], float] = [], 0.0
+        self._first_query_s = clock.monotonic_s() + _FIRST_QUERY_S
         self._replication: Replication | None = None
         self.active: ActiveManager | None = None
         self.standby: StandbyManager | None = None
@@ -131,7 +134,8 @@ class PairRole:
         if devices != before:
             self._faults = ()
         node = records.nodes.get(self.other) if records else None
-        if node and devices and (devices != before or now_s >= due_s):
+        is_early = now_s < self._first_query_s and self.other not in self._peers.connected()
+        if node and devices and not is_early and (devices != before or now_s >= due_s):
             self._queried = devices, now_s + QUERY_INTERVAL_S
             self._faults = await self._fencer.faults(node, devices)
         await self._clock.sleep(POLL_S)
