@@ -99,10 +99,10 @@ async def test_an_overloaded_host_costs_no_fence(site, host, delay_s):
 
 @pytest.mark.parametrize(
     ("host", "frozen_s", "is_fenced"),
-    [("n1", 4, False), ("n1", 8, True), ("n2", 13, False), ("n2", 20, True)],
+    [("n1", 4, False), ("n1", 8, True), ("n2", 11, False), ("n2", 20, True)],
 )
 @fenced
-async def test_a_frozen_standby_is_fenced_after_5_s_and_a_manager_after_15_s(
+async def test_a_frozen_standby_is_fenced_after_5_s_and_a_manager_after_13_s(
     site, host, frozen_s, is_fenced
 ):
     site.world.freeze(host)

@@ -29,7 +29,7 @@ from vastskyd.ports.peers import Peers
 log = logging.getLogger(__name__)
 
 # The manager fences after 5.5 s, so that it wins when only the network has failed.
-FENCE_DELAY_S = 15.0
+FENCE_DELAY_S = 13.0
 _RETRY_S = 0.5
 # The time for a test's first poll, which may follow one that is in progress.
 _ARMING_S = 10.0
