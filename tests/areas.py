@@ -93,7 +93,7 @@ AREAS = {
         " /test_replacement_ /test_matrix_only_manager_",
     ),
     "pair": Area(
-        "pair takeover.py kernel/fence_ tools/lab/power.py", "/test_pair_lab /test_fence_agents_"
+        "pair takeover.py kernel/fence/ tools/lab/power.py", "/test_pair_lab /test_fence_agents_"
     ),
     "recovery": Area(
         "recover manager/rebuild/ supervisor.py node/managers.py bootstrap.py from_disks",
