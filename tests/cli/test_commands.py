@@ -35,8 +35,9 @@ from vastskyd.dbus.errors import ProtocolError
 from vastskyd.dbus.message_bus import Message
 from vastskyd.dbus.server import DbusServer
 from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
-from vastskyd.model.cluster.records import Encryption, FailureDomain, Layout, Role
+from vastskyd.model.cluster.records import Encryption, Layout, Role
 from vastskyd.model.errors import InvalidError, UnreachableError, from_code
 from vastskyd.model.ids import JobId, NodeId
 from vastskyd.model.record import Record

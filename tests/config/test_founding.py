@@ -12,9 +12,10 @@ from vastskyd.config.settings import Config
 from vastskyd.kernel.clock import SystemClock
 from vastskyd.manager.state.cluster_state import load
 from vastskyd.model.api.requests import InitCluster, JoinCluster
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.cluster.network import EXPORT_PORT_FIRST
-from vastskyd.model.cluster.records import FailureDomain, Role
+from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import BusyError, InvalidError, NotFoundError
 from vastskyd.model.ids import ClusterId, NodeId
 from vastskyd.node import bootstrap, daemon

@@ -12,13 +12,13 @@ from vastskyd.model.api import requests, views
 from vastskyd.model.api.paging import page
 from vastskyd.model.api.statistics import ShowStatistics, VolumeStatistics
 from vastskyd.model.cluster.events import Event, Severity
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.keys import id_of_key, make_key
 from vastskyd.model.cluster.policies import VolumePolicy
 from vastskyd.model.cluster.records import (
     AttachmentState,
     Encryption,
-    FailureDomain,
     Layout,
     LegState,
     Role,

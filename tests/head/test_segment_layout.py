@@ -17,7 +17,8 @@ from vastskyd.manager.state.space.placement import (
     PlacedSegment,
     PlacementPolicy,
 )
-from vastskyd.model.cluster.records import Encryption, FailureDomain, Layout, LegState
+from vastskyd.model.cluster.failure_domains import FailureDomain
+from vastskyd.model.cluster.records import Encryption, Layout, LegState
 from vastskyd.model.device_names import LegName, PathName, array_uuid
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.state.desired_state import Endpoint, LegSpec, SegmentSpec, VolumeSpec

@@ -8,7 +8,7 @@ from vastskyd.manager.state.space.placement import (
     PlacedExtent,
     PlacementPolicy,
 )
-from vastskyd.model.cluster.records import FailureDomain
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.ids import DiskId, NodeId
 from vastskyd.model.ranges import free_ranges
 from vastskyd.model.units import GRAIN_BYTES, MIB

@@ -22,12 +22,12 @@ from vastskyd.manager.state.policy import Policy
 from vastskyd.manager.state.space.marks import moving_segments, targets_of
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.disks import Disk, DiskState, ExtentState
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.cluster.records import (
     Attachment,
     AttachmentState,
     Cluster,
-    FailureDomain,
     Layout,
     Leg,
     LegState,

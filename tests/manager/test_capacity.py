@@ -20,7 +20,7 @@ from vastskyd.manager.state.space.placement import (
     Location,
     PlacementPolicy,
 )
-from vastskyd.model.cluster.records import FailureDomain
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.errors import NoSpaceError
 from vastskyd.model.ids import DiskId, NodeId
 from vastskyd.model.segment_layout import extent_length

@@ -26,8 +26,9 @@ from vastskyd.manager.rules.legs.layout_changes import follow_layout_changes
 from vastskyd.manager.state.cluster_state import Transaction
 from vastskyd.manager.state.space import placement
 from vastskyd.manager.state.space.placement import FreeSpace, Location, PlacementPolicy, find_places
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.cluster.parity import Parity
-from vastskyd.model.cluster.records import FailureDomain, Layout, LayoutChange, LegState
+from vastskyd.model.cluster.records import Layout, LayoutChange, LegState
 from vastskyd.model.ids import DiskId, NodeId
 from vastskyd.model.state.reported_state import (
     HeadReportedState,

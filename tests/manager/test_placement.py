@@ -28,7 +28,7 @@ from vastskyd.manager.state.space.placement import (
     find_places,
     place_leg,
 )
-from vastskyd.model.cluster.records import FailureDomain
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.errors import NoSpaceError
 from vastskyd.model.ids import DiskId, NodeId
 from vastskyd.model.ranges import difference, free_ranges, with_range

@@ -21,13 +21,13 @@ from vastskyd.manager.state.access import needs_trust
 from vastskyd.manager.state.policy import Policy
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.disks import Extent
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.cluster.jobs import Job, JobState
 from vastskyd.model.cluster.keys import id_of_key, make_key
 from vastskyd.model.cluster.records import (
     AttachmentState,
     CacheMode,
     Encryption,
-    FailureDomain,
     Layout,
     Role,
     Transport,

@@ -32,7 +32,8 @@ from vastskyd.manager.state.leg_status import required_segments
 from vastskyd.manager.state.policy import Policy
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.disks import Disk, DiskState
-from vastskyd.model.cluster.records import FailureDomain, Layout, Volume
+from vastskyd.model.cluster.failure_domains import FailureDomain
+from vastskyd.model.cluster.records import Layout, Volume
 from vastskyd.model.errors import BusyError, ConflictError, NotFoundError, VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import GRAIN_BYTES, MIB

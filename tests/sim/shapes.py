@@ -10,7 +10,8 @@ import msgspec
 from tests.sim import runs
 from tests.sim.cluster import APART, POLICY, TOGETHER, TUNING, SimCluster
 from vastskyd.manager.state.policy import Policy
-from vastskyd.model.cluster.records import FailureDomain, Role
+from vastskyd.model.cluster.failure_domains import FailureDomain
+from vastskyd.model.cluster.records import Role
 from vastskyd.model.units import GIB, MIB, align_up
 from vastskyd.node.cluster_node import Tuning
 from vastskyd.simulator.cluster import Shape

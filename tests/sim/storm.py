@@ -24,15 +24,9 @@ from tests.sim.invariants import Invariants
 from tests.sim.shapes import mix_flush_speeds, varied, varied_for_parity, varied_tuning
 from tests.sim.survey import Watch
 from vastskyd.model.api import requests
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.cluster.layouts import LAYOUTS
-from vastskyd.model.cluster.records import (
-    CacheMode,
-    FailureDomain,
-    Layout,
-    Role,
-    Transport,
-    VolumeState,
-)
+from vastskyd.model.cluster.records import CacheMode, Layout, Role, Transport, VolumeState
 from vastskyd.model.errors import VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.record import Record

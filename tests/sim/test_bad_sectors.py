@@ -10,7 +10,8 @@ from tests.sim.fixtures.replicas import GRAINS, apart, masks, replaced, replicas
 from tests.sim.shapes import simulate, simulated
 from vastskyd.manager.rules.legs import bad_sectors
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.records import FailureDomain, Layout, Role
+from vastskyd.model.cluster.failure_domains import FailureDomain
+from vastskyd.model.cluster.records import Layout, Role
 from vastskyd.model.errors import NotFoundError
 from vastskyd.model.protocol.peer_requests import FindBadSectors
 

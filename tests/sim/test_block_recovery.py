@@ -19,7 +19,8 @@ from tests.sim.fixtures.replicas import (
 from tests.sim.shapes import simulated
 from tests.sim.sharing import SLOW_COPIES
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.records import FailureDomain, Layout, Role
+from vastskyd.model.cluster.failure_domains import FailureDomain
+from vastskyd.model.cluster.records import Layout, Role
 from vastskyd.model.units import MIB
 from vastskyd.simulator.kernel import md as simulated_md
 from vastskyd.simulator.kernel import raid1, rewrites

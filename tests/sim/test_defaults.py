@@ -15,7 +15,7 @@ from tests.sim.shapes import all_roles, converged, simulate
 from tests.sim.storm import Storm
 from vastskyd.config.settings import Config
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.records import FailureDomain
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.units import TIB
 from vastskyd.node.daemon import tuning
 from vastskyd.simulator.cluster import DaemonCluster, Shape, with_default_managers

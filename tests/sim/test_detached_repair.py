@@ -42,8 +42,9 @@ from tests.tiers import Select, long_except, sweep
 from vastskyd.head.shutdown import GENTLY_S, HeadShutdown
 from vastskyd.manager.rules.attachment.detached_repair import REST_S, START_DELAY_S
 from vastskyd.model.api import requests
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.cluster.jobs import JobKind
-from vastskyd.model.cluster.records import FailureDomain, Layout
+from vastskyd.model.cluster.records import Layout
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
 from vastskyd.simulator.faults import Fault, FaultKind, NoFaults

@@ -19,17 +19,10 @@ from vastskyd.manager.state.context import disk_name
 from vastskyd.manager.state.space.marks import has_marks
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.disks import Disk
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.layouts import LAYOUTS
-from vastskyd.model.cluster.records import (
-    CacheMode,
-    Encryption,
-    FailureDomain,
-    Layout,
-    LegState,
-    Role,
-    Transport,
-)
+from vastskyd.model.cluster.records import CacheMode, Encryption, Layout, LegState, Role, Transport
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.record import Record

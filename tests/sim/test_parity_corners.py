@@ -18,7 +18,7 @@ from vastskyd.manager.rules.legs import migration
 from vastskyd.manager.service import Manager
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.records import FailureDomain
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB

@@ -11,7 +11,8 @@ from tests.sim.served import problem_kinds
 from tests.sim.shapes import simulate, simulated
 from tests.tiers import long_except
 from vastskyd.model.api import requests, views
-from vastskyd.model.cluster.records import FailureDomain, Layout, Role
+from vastskyd.model.cluster.failure_domains import FailureDomain
+from vastskyd.model.cluster.records import Layout, Role
 from vastskyd.model.units import MIB
 from vastskyd.simulator.peers import SimPeers
 

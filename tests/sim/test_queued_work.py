@@ -15,7 +15,8 @@ from tests.sim.shapes import all_roles, simulate, simulated
 from tests.tiers import long_except
 from vastskyd.manager.rules.legs import scrub
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.records import FailureDomain, Layout, Role
+from vastskyd.model.cluster.failure_domains import FailureDomain
+from vastskyd.model.cluster.records import Layout, Role
 from vastskyd.model.errors import BusyError, DeviceError, NoSpaceError
 from vastskyd.model.units import MIB
 from vastskyd.storage.wiper import Wiper

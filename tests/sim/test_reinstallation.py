@@ -12,7 +12,8 @@ from tests.sim.fixtures.volumes import at_the_end, attached
 from tests.sim.shapes import all_roles, converged, simulated
 from vastskyd.manager.recovery_mode import LOST_NOTE
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.records import JOINING_ROLES, FailureDomain, Role
+from vastskyd.model.cluster.failure_domains import FailureDomain
+from vastskyd.model.cluster.records import JOINING_ROLES, Role
 from vastskyd.model.errors import ConflictError, DeniedError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB

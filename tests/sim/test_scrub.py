@@ -14,8 +14,9 @@ from tests.sim.parity import parity_cluster
 from tests.sim.shapes import simulated
 from tests.tiers import long_except
 from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
-from vastskyd.model.cluster.records import FailureDomain, Layout, Role
+from vastskyd.model.cluster.records import Layout, Role
 from vastskyd.model.errors import BusyError, ConflictError, NotFoundError
 from vastskyd.model.units import MIB
 from vastskyd.simulator.kernel.array import FakeArray

@@ -18,7 +18,8 @@ from tests.sim.shapes import simulate, simulated
 from tests.sim.survey import Watch
 from tests.tiers import Select, long_except, sweep
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.records import FailureDomain, LegState, Role
+from vastskyd.model.cluster.failure_domains import FailureDomain
+from vastskyd.model.cluster.records import LegState, Role
 from vastskyd.model.errors import NoSpaceError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB

@@ -18,7 +18,7 @@ from tests.sim.fixtures.managers import settle_on
 from tests.sim.shapes import INSTANT, converged, simulated
 from tests.sim.stores import gateways, new_store, store_view, until_state
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.records import FailureDomain
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.units import GIB
 
 OTHER_ADDRESS = "192.0.2.21/24"

@@ -13,7 +13,8 @@ from tests.sim.shapes import simulate, simulated
 from tests.sim.sharing import SLOW_COPIES
 from vastskyd.head.observer import observe
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.records import FailureDomain, Layout, Role
+from vastskyd.model.cluster.failure_domains import FailureDomain
+from vastskyd.model.cluster.records import Layout, Role
 from vastskyd.model.units import MIB
 from vastskyd.ports import device_changes
 

@@ -31,13 +31,8 @@ from tests.sim.served import served_on
 from tests.sim.shapes import simulate
 from vastskyd.head.observer import observe
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.records import (
-    CacheMode,
-    Encryption,
-    FailureDomain,
-    Layout,
-    Transport,
-)
+from vastskyd.model.cluster.failure_domains import FailureDomain
+from vastskyd.model.cluster.records import CacheMode, Encryption, Layout, Transport
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import GIB, MIB

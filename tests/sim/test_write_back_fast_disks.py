@@ -12,7 +12,7 @@ from tests.sim.fixtures.slow_flushes import is_direct
 from tests.sim.fixtures.write_back import BACK, CACHED, HEAD, MANAGER, PAIR, PLACE, Rig
 from tests.sim.shapes import all_roles, simulate
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.records import FailureDomain
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.units import MIB
 
 DEFAULTS = msgspec.structs.replace(POLICY, write_back_on_fast_disks=False)

@@ -16,7 +16,8 @@ from vastskyd.config.settings import Timeouts
 from vastskyd.manager.state.policy import Policy
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.disks import Extent
-from vastskyd.model.cluster.records import Encryption, FailureDomain, Layout, Role, Transport
+from vastskyd.model.cluster.failure_domains import FailureDomain
+from vastskyd.model.cluster.records import Encryption, Layout, Role, Transport
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
 from vastskyd.node.cluster_node import Tuning

@@ -21,9 +21,10 @@ from vastskyd.manager.state.managers.former import old_manager_caution
 from vastskyd.manager.state.node_status import NodeStatus, NodeStatuses
 from vastskyd.manager.state.policy import Policy
 from vastskyd.model.api import requests
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.cluster.keys import SECRET_DIGITS
-from vastskyd.model.cluster.records import Cluster, FailureDomain, Node, Role
+from vastskyd.model.cluster.records import Cluster, Node, Role
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.protocol import peer_requests

@@ -18,11 +18,12 @@ from vastskyd.config.settings import Config
 from vastskyd.manager.issuer import Issuer
 from vastskyd.manager.state.cluster_state import Transaction, load
 from vastskyd.model.api.requests import InitCluster, JoinCluster
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.cluster.identity import Identity, leave_command
 from vastskyd.model.cluster.keys import SECRET_DIGITS
 from vastskyd.model.cluster.manager_records import Generation
 from vastskyd.model.cluster.network import free_export_port, is_loopback
-from vastskyd.model.cluster.records import Cluster, Encryption, FailureDomain, Node, Role
+from vastskyd.model.cluster.records import Cluster, Encryption, Node, Role
 from vastskyd.model.errors import ConflictError, DamagedError, InvalidError, NotFoundError
 from vastskyd.model.host_names import node_name
 from vastskyd.model.ids import SHORT_ID_DIGITS, ClusterId, NodeId, node_id

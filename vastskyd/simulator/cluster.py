@@ -7,10 +7,11 @@ import msgspec
 from vastskyd.manager.rules.hosts.managers import AUTO_MANAGERS
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction, load
 from vastskyd.manager.state.policy import Policy
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.cluster.identity import Identity, ManagerHost
 from vastskyd.model.cluster.manager_records import Generation
 from vastskyd.model.cluster.network import EXPORT_PORT_FIRST
-from vastskyd.model.cluster.records import Cluster, Encryption, FailureDomain, Node, Role
+from vastskyd.model.cluster.records import Cluster, Encryption, Node, Role
 from vastskyd.model.ids import ClusterId, NodeId
 from vastskyd.node.cluster_node import ClusterNode, Ports, Tuning
 from vastskyd.ports.pair import PairPorts

@@ -37,12 +37,12 @@ from vastskyd.manager.state.support import (
 from vastskyd.manager.state.volumes import check_created
 from vastskyd.model.api.requests import DiscardKeptLegs, SetCopies, SetLayout
 from vastskyd.model.cluster.events import Severity
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS, uses_parity
 from vastskyd.model.cluster.records import (
     COPIES_MAX,
     DEFAULT_LAYOUT,
-    FailureDomain,
     Layout,
     LegState,
     Segment,

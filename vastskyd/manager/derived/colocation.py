@@ -10,8 +10,9 @@ from vastskyd.manager.state.leg_status import is_attached
 from vastskyd.manager.state.space.leg_placement import host_shortage
 from vastskyd.manager.state.space.placement import FreeSpace, separation
 from vastskyd.model.cluster.disks import SERVING
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.cluster.layouts import LAYOUTS
-from vastskyd.model.cluster.records import FailureDomain, Role, Volume
+from vastskyd.model.cluster.records import Role, Volume
 from vastskyd.model.ids import NodeId
 
 

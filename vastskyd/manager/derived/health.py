@@ -51,15 +51,9 @@ from vastskyd.manager.state.waits import Waiting, joined
 from vastskyd.model.api.problems import ProblemKind
 from vastskyd.model.api.views import Problem
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.cluster.pools import PoolCondition
-from vastskyd.model.cluster.records import (
-    Attachment,
-    AttachmentState,
-    FailureDomain,
-    LegState,
-    Segment,
-    Volume,
-)
+from vastskyd.model.cluster.records import Attachment, AttachmentState, LegState, Segment, Volume
 from vastskyd.model.cluster.smart import SmartHealth
 from vastskyd.model.ids import ExtentId, VolumeId
 from vastskyd.model.state.quorum import has_all_writes, stale_leg_note

@@ -74,10 +74,11 @@ from vastskyd.model.api.problems import ProblemKind
 from vastskyd.model.api.views import WORST_MAX, Problem, SubjectType
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState, ExtentState
 from vastskyd.model.cluster.events import Severity
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.cluster.keys import load_hint
 from vastskyd.model.cluster.layouts import UNSAFE_TRANSPORT, has_unsafe_transport
 from vastskyd.model.cluster.maintenance import SHUTDOWN_S
-from vastskyd.model.cluster.records import FailureDomain, Node, Volume
+from vastskyd.model.cluster.records import Node, Volume
 from vastskyd.model.protocol.levels import OLDEST_RELEASE
 from vastskyd.model.state.capabilities import ALIGNMENT_FAULT, ALIGNMENT_HINT, Capability
 from vastskyd.model.state.member_report import MemberCondition

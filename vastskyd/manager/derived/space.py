@@ -8,7 +8,7 @@ from vastskyd.manager.rules.hosts.switch_off import legs_of
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.space.reserve import unplaced_bytes
 from vastskyd.model.cluster.disks import SERVING
-from vastskyd.model.cluster.records import FailureDomain
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.ids import DiskId, NodeId
 from vastskyd.model.units import format_size
 

@@ -12,15 +12,10 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.extension import Extension
 from vastskyd.manager.state.managers.former import former_managers
 from vastskyd.model.cluster.disks import Disk, DiskState, ExtentState
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.cluster.manager_records import Access, Generation
 from vastskyd.model.cluster.network import free_export_port
-from vastskyd.model.cluster.records import (
-    Cluster,
-    Encryption,
-    FailureDomain,
-    Node,
-    Role,
-)
+from vastskyd.model.cluster.records import Cluster, Encryption, Node, Role
 from vastskyd.model.ids import ClusterId, DiskId, NodeId, VolumeId
 from vastskyd.model.manager_role import with_manager_role
 from vastskyd.model.protocol.host_inventory import InventoriedHost

@@ -7,9 +7,10 @@ from vastskyd.manager.state.space.new_segments import extent_bytes
 from vastskyd.manager.state.uses import use_status
 from vastskyd.model.cluster.disks import ExtentState
 from vastskyd.model.cluster.events import Severity
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
-from vastskyd.model.cluster.records import FailureDomain, Volume, VolumeState
+from vastskyd.model.cluster.records import Volume, VolumeState
 from vastskyd.model.units import format_size
 
 

@@ -2,11 +2,11 @@
 
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.cluster.disks import Disk
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.cluster.layouts import LAYOUTS, write_back_obstacle
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import (
     CacheMode,
-    FailureDomain,
     Layout,
     Leg,
     LegState,

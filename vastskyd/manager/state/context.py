@@ -21,12 +21,13 @@ from vastskyd.manager.state.work_history import WorkHistory
 from vastskyd.model.clone_sources import source_volume
 from vastskyd.model.cluster.disks import EVACUATING, Disk, Extent, ExtentState
 from vastskyd.model.cluster.events import Event, Severity
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.keys import header_bytes
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.objects.stores import CertificateOrder, KeyPair
 from vastskyd.model.cluster.parity import is_journal
-from vastskyd.model.cluster.records import FailureDomain, Layout, Leg, LegState, Segment, Volume
+from vastskyd.model.cluster.records import Layout, Leg, LegState, Segment, Volume
 from vastskyd.model.errors import (
     TEXT_LENGTH_MAX,
     ConflictError,

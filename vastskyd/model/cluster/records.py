@@ -11,6 +11,7 @@ import msgspec
 
 from vastskyd.model.ca_change import CaChange
 from vastskyd.model.cluster.backups import BackupPlan, BackupSource, Origin
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.cluster.histories import ForcedAttach, History
 from vastskyd.model.cluster.keys import header_bytes
 from vastskyd.model.cluster.lost_ranges import LostRange, Salvage, SegmentHolders
@@ -87,13 +88,6 @@ class CacheMode(StrEnum):
 
     WRITE_THROUGH = "write-through"  # before they are acknowledged
     WRITE_BACK = "write-back"  # with the next flush, as on a local disk
-
-
-class FailureDomain(StrEnum):
-    """What two copies of a segment must not share."""
-
-    HOST = "host"
-    DISK = "disk"  # copies may share a host, and are lost with it
 
 
 class Cluster(SparseRecord):

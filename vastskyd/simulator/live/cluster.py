@@ -14,8 +14,9 @@ from msgspec.structs import replace
 
 from vastskyd.manager.state.policy import Policy
 from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.cluster.jobs import JobState
-from vastskyd.model.cluster.records import JOINING_ROLES, FailureDomain, Role
+from vastskyd.model.cluster.records import JOINING_ROLES, Role
 from vastskyd.model.errors import ConflictError, FailedError, InvalidError, UnreachableError
 from vastskyd.model.ids import node_id
 from vastskyd.model.record import Record

@@ -7,7 +7,8 @@ from typing import Any, Self, TypeVar
 
 from vastskyd import __version__
 from vastskyd.model.api import requests, views
-from vastskyd.model.cluster.records import FailureDomain, Role
+from vastskyd.model.cluster.failure_domains import FailureDomain
+from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId, check_rack
 from vastskyd.model.record import Record

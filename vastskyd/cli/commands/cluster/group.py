@@ -32,13 +32,13 @@ from vastskyd.cli.options import (
 from vastskyd.cli.outcome import excused, outcome, wants_json
 from vastskyd.cli.output.text import print_json, print_result, say, summarize
 from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.cluster.network import is_loopback
 from vastskyd.model.cluster.records import (
     COPIES_MAX,
     JOINING_ROLES,
     CacheMode,
     Encryption,
-    FailureDomain,
     Role,
     Transport,
 )

@@ -10,8 +10,9 @@ from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.node_status import host_error
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState, Extent, ExtentState
 from vastskyd.model.cluster.events import Severity
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.cluster.jobs import JobKind
-from vastskyd.model.cluster.records import CacheMode, FailureDomain
+from vastskyd.model.cluster.records import CacheMode
 from vastskyd.model.ranges import with_range
 from vastskyd.model.state.reported_state import DiskCondition, DiskStatus, ExtentCondition
 from vastskyd.model.units import format_size

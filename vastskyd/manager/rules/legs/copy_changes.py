@@ -37,11 +37,11 @@ from vastskyd.manager.state.space.sector_sizes import sector_size_note
 from vastskyd.manager.state.space.shortage import class_note
 from vastskyd.model.cluster.disks import ExtentState
 from vastskyd.model.cluster.events import Severity
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS, leg_length
 from vastskyd.model.cluster.records import (
     AttachmentState,
-    FailureDomain,
     Layout,
     LayoutChange,
     Leg,

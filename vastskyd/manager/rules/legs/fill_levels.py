@@ -10,7 +10,8 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.space.marks import Targets, moving_segments, new_legs, targets_of
 from vastskyd.manager.state.space.placement import FreeSpace, Location
 from vastskyd.model.cluster.disks import Disk, DiskState, ExtentState
-from vastskyd.model.cluster.records import FailureDomain, Leg, Segment, Volume
+from vastskyd.model.cluster.failure_domains import FailureDomain
+from vastskyd.model.cluster.records import Leg, Segment, Volume
 from vastskyd.model.ids import DiskId, ExtentId, NodeId
 from vastskyd.model.units import SECTOR_BYTES
 

@@ -41,10 +41,11 @@ from vastskyd.manager.state.space.placement import FreeSpace, Location, PlacedEx
 from vastskyd.manager.state.space.sector_sizes import sector_size_note
 from vastskyd.manager.state.waits import Obstacle, joined
 from vastskyd.model.cluster.disks import Disk, DiskState
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS, SINGLE_COPY, leg_length
 from vastskyd.model.cluster.parity import is_journal
-from vastskyd.model.cluster.records import FailureDomain, Leg, LegState, Segment, Volume
+from vastskyd.model.cluster.records import Leg, LegState, Segment, Volume
 from vastskyd.model.ids import DiskId, ExtentId, VolumeId
 
 READ_FAILED = "read-failed"

@@ -7,8 +7,9 @@ import msgspec
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.space.capacity import check_size, wanted_copies
 from vastskyd.model.cluster.disks import Disk, DiskState
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.cluster.layouts import LAYOUTS
-from vastskyd.model.cluster.records import DEFAULT_LAYOUT, FailureDomain, Layout, Segment, Volume
+from vastskyd.model.cluster.records import DEFAULT_LAYOUT, Layout, Segment, Volume
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.ids import NodeId
 

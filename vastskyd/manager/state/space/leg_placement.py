@@ -8,9 +8,10 @@ import msgspec
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.space.placement import FreeSpace, Location, PlacedExtent, place_leg
 from vastskyd.manager.state.space.sector_sizes import allowed_sizes
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.cluster.layouts import leg_length
 from vastskyd.model.cluster.parity import is_journal
-from vastskyd.model.cluster.records import FailureDomain, Leg, Role, Segment, Volume
+from vastskyd.model.cluster.records import Leg, Role, Segment, Volume
 from vastskyd.model.ids import DiskId, ExtentId, VolumeId
 
 _COMPARED_DISKS = 100

@@ -32,18 +32,11 @@ from vastskyd.manager.state.space.placement import (
 from vastskyd.manager.state.space.sector_sizes import sector_bytes, sector_size_note
 from vastskyd.manager.state.space.shortage import fewer_legs_hint, join_names
 from vastskyd.manager.state.support import check_reported
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.parity import Parity, next_journal
 from vastskyd.model.cluster.pools import Pool
-from vastskyd.model.cluster.records import (
-    FailureDomain,
-    Layout,
-    Leg,
-    LegState,
-    Role,
-    Segment,
-    Volume,
-)
+from vastskyd.model.cluster.records import Layout, Leg, LegState, Role, Segment, Volume
 from vastskyd.model.errors import ConflictError, NoSpaceError
 from vastskyd.model.units import align_down, align_up, format_above, format_size
 

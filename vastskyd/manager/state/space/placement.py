@@ -21,8 +21,8 @@ from operator import itemgetter
 
 import msgspec
 
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.cluster.parity import journal_copies, journal_length
-from vastskyd.model.cluster.records import FailureDomain
 from vastskyd.model.ids import DiskId, NodeId
 from vastskyd.model.ondisk.disk_metadata import EXTENTS_MAX
 from vastskyd.model.segment_layout import extent_length

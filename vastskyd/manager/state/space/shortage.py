@@ -15,7 +15,7 @@ from vastskyd.manager.state.space.placement import (
     group_by_sector_size,
     smallest_extent,
 )
-from vastskyd.model.cluster.records import FailureDomain
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.errors import NoSpaceError
 from vastskyd.model.units import SECTOR_BYTES, align_up, format_above, format_size
 

@@ -21,8 +21,9 @@ from vastskyd.manager.state.pools import (
 from vastskyd.manager.state.space.new_segments import Placed
 from vastskyd.manager.state.space.placement import FreeSpace
 from vastskyd.manager.state.space.sector_sizes import sector_bytes
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.cluster.layouts import LAYOUTS
-from vastskyd.model.cluster.records import FailureDomain, Volume
+from vastskyd.model.cluster.records import Volume
 from vastskyd.model.ids import DiskId
 
 # Thin volumes may be overcommitted, so that their whole size cannot be kept.

@@ -6,8 +6,9 @@ from typing import ClassVar
 from vastskyd.model.api import views
 from vastskyd.model.api.requests.base import ChangeRequest, JobRequest, Paged, UserRequest
 from vastskyd.model.cluster.events import Severity
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.cluster.jobs import Job
-from vastskyd.model.cluster.records import CacheMode, FailureDomain, Role, Transport
+from vastskyd.model.cluster.records import CacheMode, Role, Transport
 from vastskyd.model.ids import JobId, NodeId
 from vastskyd.model.record import Duration, Record
 

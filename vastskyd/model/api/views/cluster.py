@@ -8,8 +8,9 @@ import msgspec
 
 from vastskyd.model.api.problems import ProblemKind
 from vastskyd.model.cluster.events import Event, Severity
+from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.cluster.jobs import Job
-from vastskyd.model.cluster.records import CacheMode, Encryption, FailureDomain, Transport
+from vastskyd.model.cluster.records import CacheMode, Encryption, Transport
 from vastskyd.model.ids import ClusterId, NodeId
 from vastskyd.model.record import PointInTime, Record
 
