@@ -56,6 +56,26 @@ async def test_index_shrinks(tmp_path, monkeypatch, released):
         assert await get(store, KEYS[-1], bucket="small") == payload(16_000, KEYS[-1])
 
 
+@pytest.mark.parametrize("released", [False, True])
+async def test_large_log_is_truncated_when_idle(tmp_path, monkeypatch, released):
+    """The objects are deleted before a checkpoint, so the index file itself never shrinks."""
+    if released:
+        unpack(tmp_path)
+    async with open_store(options_for(tmp_path)) as store:
+        await store.create_bucket("small")
+        for key in KEYS[:100]:
+            await store.put("small", key, payload(16_000, key))
+        for key in KEYS[1:100]:
+            await store.delete("small", key)
+        monkeypatch.setattr(sqlite_space, "IDLE_S", HANG_LIMIT_S)
+        await store.index.shrink()
+        assert index_bytes(tmp_path) > MIB, "the log of a busy index should be reused"
+        monkeypatch.setattr(sqlite_space, "IDLE_S", 0)
+        await store.index.shrink()
+        assert index_bytes(tmp_path) < MIB
+        assert await get(store, KEYS[0], bucket="small") == payload(16_000, KEYS[0])
+
+
 async def test_large_index_of_the_previous_release_is_rewritten_on_request(tmp_path, monkeypatch):
     monkeypatch.setattr(sqlite_space, "REWRITE_BYTES_MAX", 0)
     monkeypatch.setattr(status, "PROGRESS_S", 0)

@@ -7,6 +7,7 @@ import contextlib
 import os
 import shutil
 import sqlite3
+import time
 from pathlib import Path
 from typing import Final
 
@@ -16,6 +17,8 @@ _FREE_PAGES_MIN: Final = 128
 _STEP_PAGES: Final = 1024
 # Rewriting an index of release 0.4.0 blocks writes, so a larger one waits for --reclaim.
 REWRITE_BYTES_MAX = 256 * 1024 * 1024
+# A log that is in use keeps its size, because commits that extend it are slower.
+IDLE_S = 1.0
 
 
 def pragma(connection: sqlite3.Connection, name: str) -> int:
@@ -39,6 +42,12 @@ def recover(connection: sqlite3.Connection, path: Path) -> None:
         pragma(connection, "wal_checkpoint(RESTART)")
 
 
+def _has_idle_log(path: Path, larger_than_bytes: int) -> bool:
+    """The log exists as long as a connection is open."""
+    log = path.with_name(f"{path.name}-wal").stat()
+    return log.st_size > larger_than_bytes and abs(time.time() - log.st_mtime) >= IDLE_S
+
+
 def shrink(connection: sqlite3.Connection, path: Path, rewrite: bool) -> bool:
     """Makes one short step, and returns whether another one is due. Needs the writers' lock."""
     available = shutil.disk_usage(path.parent).free
@@ -56,9 +65,13 @@ def shrink(connection: sqlite3.Connection, path: Path, rewrite: bool) -> bool:
         connection.executescript(
             "PRAGMA temp_store = FILE; PRAGMA auto_vacuum = INCREMENTAL; VACUUM"
         )
+    size = pragma(connection, "page_count") * page_bytes
+    growth = size - path.stat().st_size
+    is_oversized = growth < 0 or _has_idle_log(path, max(size, _FREE_PAGES_MIN * page_bytes))
+    truncate = is_oversized and available > _RESERVE_BYTES
     # Growth is applied promptly too, so that `recover` needs little space for its checkpoint.
-    if growth := pragma(connection, "page_count") * page_bytes - path.stat().st_size:
-        truncate = growth < 0 and available > _RESERVE_BYTES
-        if pragma(connection, f"wal_checkpoint({'TRUNCATE' if truncate else 'PASSIVE'})"):
+    if growth or truncate:
+        mode = "TRUNCATE" if truncate else "PASSIVE"
+        if pragma(connection, f"wal_checkpoint({mode})"):
             return False  # a reader is in the way, so further steps would only extend the log
     return bool(can_shrink and is_due)
