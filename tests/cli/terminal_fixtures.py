@@ -21,12 +21,12 @@ LIMIT_S = HANG_LIMIT_S
 # Imports its modules first, also the commands, because the other user may not be able to read them.
 PERSON = """
 import ctypes, gc, importlib, os, pkgutil, sys
-from vastskyd.cli import client, commands
+from vastskyd import cli
 from vastskyd.cli import polkit_agent
-from vastskyd.cli.output import progress_bar
 from vastskyd.cli.main import main
-for module in pkgutil.walk_packages(commands.__path__, commands.__name__ + "."):
+for module in pkgutil.walk_packages(cli.__path__, cli.__name__ + "."):
     importlib.import_module(module.name)
+sys.meta_path.clear()  # a later import must also fail in a tree that everybody can read
 polkit_agent.PROGRAM = {agent!r}
 polkit_agent.REGISTER_S, polkit_agent.END_S = {register_s}, {end_s}
 gc.freeze()  # for a fast exit, as in cli/start.py
