@@ -28,7 +28,8 @@ from vastskyd.ports.peers import Peers
 
 log = logging.getLogger(__name__)
 
-# The manager fences after 5.5 s, so that it wins when only the network has failed.
+# The manager fences after 5.5 s, and must win when only the network has failed. The difference is
+# the time that its fence device may take; a longer one would prolong each takeover.
 FENCE_DELAY_S = 13.0
 _RETRY_S = 0.5
 # The time for a test's first poll, which may follow one that is in progress.
