@@ -16,6 +16,8 @@ from tests.backups.volume import BLOCK_BYTES, children, digest, restic
 from tests.kernel.loops import flushes, loop_device
 from tools.bench.distant_target import _Handler, distant_target
 from vastskyd.backups import restore, view
+from vastskyd.backups.failures import explain
+from vastskyd.backups.process import Process
 from vastskyd.backups.restic import Repository
 from vastskyd.model.errors import DamagedError, DeviceError, UnreachableError
 from vastskyd.model.units import MIB, TIB
@@ -102,19 +104,23 @@ def test_full_destination_is_not_blamed_on_the_target(volume, backup, small_file
 
 
 def test_target_that_becomes_full_during_a_restore(volume, backup, monkeypatch):
-    """restic is started again with --no-lock if it cannot refresh or remove its lock."""
-    monkeypatch.setattr(_Handler, "do_DELETE", lambda request: request.send_error(507))
-    kill_group, sinks = view.kill_group, []
+    """restic is started again with --no-lock if it cannot refresh its lock. It first does that
+    after five minutes, so the test adds the error."""
+    finish, kill_group, sinks = Process.finish, view.kill_group, []
+
+    def fail_once(process):
+        monkeypatch.setattr(Process, "finish", finish)
+        finish(process)
+        raise explain(volume.access, None, ["Save(<lock/1f>) failed: 507 Insufficient Storage"])
 
     def kill_late(child):  # as if it were waiting for the device
         monkeypatch.setattr(view, "kill_group", kill_group)
         threading.Timer(3, kill_group, (child,)).start()
 
+    monkeypatch.setattr(Process, "finish", fail_once)
     monkeypatch.setattr(view, "kill_group", kill_late)
     before_restic(monkeypatch, lambda _: sinks.append(str(children()).count("sink_server")))
-    with distant_target(volume.folder, 0.001) as server:
-        volume.use(replace(volume.access, url=server.url))
-        assert digest(volume.restored(backup)) == digest(volume.image(backup.content))
+    assert digest(volume.restored(backup)) == digest(volume.image(backup.content))
     assert sinks == [1, 1]
 
 
