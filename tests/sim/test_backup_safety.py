@@ -28,6 +28,7 @@ from tests.sim.backups import (
     write,
 )
 from tests.sim.cluster import SimCluster
+from tests.sim.fixtures import pools
 from tests.sim.fixtures.hosts import reboot_head, skip
 from vastskyd.manager.features.backups.times import DAY_S
 from vastskyd.manager.service import Manager
@@ -159,6 +160,33 @@ async def test_running_backup_does_not_block_writes(cluster: SimCluster, has_bas
     else:
         await fails(cluster, job, "NoSpace")
         assert await problems(cluster) == ["backup-failed"]
+
+
+@pytest.mark.parametrize("has_base", [False, True])
+@simulated(lambda: pools.spacious(pools.TWO_STORES))
+async def test_full_pool_can_grow_after_a_restart_of_the_manager(
+    cluster: SimCluster, has_base: bool
+) -> None:
+    """The new manager must not give up a snapshot before it knows the hosts' free space."""
+    await cluster.do(requests.CreateVolume(name="v", size_bytes=128 * MIB, thin=True))
+    await cluster.attach(head=pools.HEAD)
+    await write(cluster, *range(24))
+    target = await add_target(cluster)
+    if has_base:
+        await cluster.do(BACK_UP)
+        await write(cluster, *range(24))
+    job = await start_copying(cluster)
+    target.grain_s = 60
+    cluster.world.kill_daemon(cluster.manager)
+    for host in ("s1", "s2"):
+        cluster.world.kill_daemon(host, down_s=15)
+    writes = cluster.spawn(write(cluster, *range(128)))
+    await asyncio.sleep(10)
+    assert (await cluster.volume("v")).health == "stalled"
+    await writes
+    target.grain_s = 0
+    await succeeds(cluster, job)
+    assert "backup-base-deleted" not in await cluster.events()
 
 
 @simulated(lambda: shapes.converged(1, 2, disks=1, disk_bytes=352 * MIB))

@@ -8,6 +8,7 @@ from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.fault_plans import ScriptedFaults
 from tests.sim.fixtures.pools import TWO_STORES, attach_idle, attach_thin, problems, spacious, stall
 from tests.sim.fixtures.snapshots import (
+    GRAINS,
     HEAD,
     busy,
     delay_next_step,
@@ -116,6 +117,28 @@ async def test_pending_snapshot_fails_when_its_pool_fills(cluster: SimCluster) -
     await cluster.until("writes continue", 60, lambda: not busy(cluster))
     assert not (await cluster.volume("v")).snapshots
     await at_the_end(cluster, HEAD)
+
+
+@pytest.mark.parametrize(
+    "request_", [take("two"), requests.CloneVolume(volume="v", name="w")], ids=["snapshot", "clone"]
+)
+@simulated(lambda: spacious(TWO_STORES))
+async def test_full_pool_waits_for_the_first_reports_to_a_manager(
+    cluster: SimCluster, request_: Record
+) -> None:
+    """The pool can grow, but the new manager does not know that yet."""
+    await attach_idle(cluster)
+    await make(cluster)
+    delay_next_step(cluster, 20.0)
+    job = await cluster.start_job(request_)
+    cluster.world.kill_daemon(cluster.manager)
+    for host in ("s1", "s2"):
+        cluster.world.kill_daemon(host, down_s=15)
+    for number in range(GRAINS):
+        cluster.spawn(cluster.checker.write(HEAD, "v", number))
+    await asyncio.sleep(10)
+    assert (await cluster.volume("v")).health == "stalled"
+    assert (await cluster.job(job)).state is JobState.DONE
 
 
 @simulated(tight)

@@ -11,6 +11,14 @@ _POOLS = "vastskyd/manager/rules/pools/thin_pools.py"
 
 MUTANTS = (
     mutant(
+        "full-pool-is-judged-early",
+        "a new manager gives up a snapshot before the hosts with free space have reported",
+        "vastskyd/manager/state/space/pool_growth.py",
+        ("if error is None or awaited_hosts(context) else", "if error is None else"),
+        "tests/sim/test_pending_snapshots.py"
+        "::test_full_pool_waits_for_the_first_reports_to_a_manager[snapshot]",
+    ),
+    mutant(
         "group-members-do-not-wait",
         "a volume gets its snapshot and resumes while another of its group is still written to",
         "vastskyd/head/snapshot_groups.py",

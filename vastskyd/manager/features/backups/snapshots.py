@@ -25,7 +25,7 @@ from vastskyd.manager.state.leg_status import may_be_outdated
 from vastskyd.manager.state.lost_legs import waiting_error
 from vastskyd.manager.state.pools import is_thin, pool_report
 from vastskyd.manager.state.space.new_segments import extent_bytes
-from vastskyd.manager.state.space.pool_growth import snapshot_error
+from vastskyd.manager.state.space.pool_growth import lasting_snapshot_error
 from vastskyd.manager.state.space.sector_sizes import sector_bytes
 from vastskyd.manager.state.volumes import check_created
 from vastskyd.model.cluster.backups import BackedUpVolume, BackupTarget, Keep, Operation, Work
@@ -146,7 +146,7 @@ def _drop_bases(context: PlanningContext, volume: Volume) -> None:
     Also forgets bases that a rebuild of the records has not found."""
     devices = () if volume.pool is None else volume.pool.backups
     for plan in volume.backups:
-        if plan.base and (plan.base not in devices or snapshot_error(context, volume)):
+        if plan.base and (plan.base not in devices or lasting_snapshot_error(context, volume)):
             put_plan(context, volume.id, msgspec.structs.replace(plan, base=0))
             if plan.base in devices:
                 message = (

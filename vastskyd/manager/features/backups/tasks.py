@@ -46,7 +46,7 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.groups.instants import with_followers
 from vastskyd.manager.state.leg_status import volume_status
 from vastskyd.manager.state.pools import has_metadata, pool_report
-from vastskyd.manager.state.space.pool_growth import snapshot_error
+from vastskyd.manager.state.space.pool_growth import lasting_snapshot_error
 from vastskyd.model.cluster.backups import (
     BackupRun,
     BackupSource,
@@ -289,7 +289,7 @@ def _lack_of_space(
     bases = set(pool.backups) - {each.work.device for each in tasks_of(context, volume.id)}
     if bases or any(step.kind is StepKind.DELETE for step in pool.steps):
         return None
-    if (error := snapshot_error(context, volume)) is None:
+    if (error := lasting_snapshot_error(context, volume)) is None:
         return None
     return NoSpaceError(f"volume {volume.name} {effect}: {error.message}", hint=error.hint)
 

@@ -26,8 +26,8 @@ from vastskyd.manager.state.space.pool_growth import (
     affordable_space,
     find_extension,
     first_extension,
+    lasting_snapshot_error,
     restarting_hosts,
-    snapshot_error,
 )
 from vastskyd.manager.state.volumes import WAIT_HINT
 from vastskyd.model.cluster.backups import BackupTask
@@ -271,7 +271,7 @@ def _space_error(context: PlanningContext, volume: Volume, of: Snapshot) -> Vast
     """Returns why the snapshot lacks space, unless the pool's next step may free some."""
     steps = volume.pool.steps[:1] if volume.pool else ()
     may_free = any(step.kind is StepKind.DELETE and step.number < of.device for step in steps)
-    return None if may_free else snapshot_error(context, volume)
+    return None if may_free else lasting_snapshot_error(context, volume)
 
 
 # --- snapshot groups ----------------------------------------------------------------------

@@ -23,6 +23,7 @@ from vastskyd.manager.state.absences import (
     with_absences,
 )
 from vastskyd.manager.state.context import PlanningContext, placement_policy
+from vastskyd.manager.state.first_reports import awaited_hosts
 from vastskyd.manager.state.pools import (
     DATA_MIN_BYTES,
     METADATA_MIN_BYTES,
@@ -332,6 +333,13 @@ def snapshot_error(context: PlanningContext, volume: Volume) -> NoSpaceError | N
     if error is None:
         return None
     return NoSpaceError(f"{obstacle}, and cannot grow: {error.message}", hint=error.hint)
+
+
+def lasting_snapshot_error(context: PlanningContext, volume: Volume) -> NoSpaceError | None:
+    """Like `snapshot_error`, for rules that give up a snapshot. The pool may still grow on a host
+    that has not reported to this manager yet."""
+    error = snapshot_error(context, volume)
+    return None if error is None or awaited_hosts(context) else error
 
 
 def stall_note(context: PlanningContext, volume: Volume, report: PoolReport) -> str:
