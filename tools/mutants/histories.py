@@ -4,9 +4,31 @@ from tools.mutants.mutant import mutant
 
 _MAJORITY = "tests/sim/test_lost_majority.py"
 _SPLIT = "tests/sim/test_split_brain.py"
+_UNSEEN = "tests/sim/test_unseen_writers.py::test_"
 _SUPERVISOR = "vastskyd/manager/leadership/supervisor.py"
 
 MUTANTS = (
+    mutant(
+        "history-reuses-an-epoch",
+        "after a recovery, an attachment gets an epoch with which its head still has devices",
+        "vastskyd/manager/rebuild/readmission.py",
+        ("if self._may_skip else 0", "if self._is_paired else 0"),
+        _UNSEEN + "a_move_to_a_returning_head_does_not_reuse_its_epoch",
+    ),
+    mutant(
+        "history-reuses-a-legless-epoch",
+        "the epoch of a head that returns without a leg of the volume is issued again",
+        "vastskyd/manager/rebuild/readmission.py",
+        ("self._affected.union(self._found.stacks)", "self._affected"),
+        _UNSEEN + "a_move_to_a_returning_head_does_not_reuse_its_epoch",
+    ),
+    mutant(
+        "history-continues-on-an-unseen-leg",
+        "a volume drops an unseen leg with later writes, and continues on another unseen one",
+        "vastskyd/manager/rules/legs/redundancy.py",
+        ("leaving = () if segment.parity else changes", "leaving = ()"),
+        _UNSEEN + "a_volume_does_not_leave_one_unseen_leg_for_another",
+    ),
     mutant(
         "history-compares-raised-revisions",
         "settings of a waiting volume make its stale legs prevail over the returning ones",

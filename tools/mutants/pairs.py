@@ -77,7 +77,7 @@ MUTANTS = (
         "pair-unseen-leg",
         "a volume continues alone on a disk that counts as the former manager's",
         "vastskyd/manager/rules/legs/redundancy.py",
-        ("if awaits_readmission(context, leg.extent):", "if False:"),
+        ("if awaits_readmission(context, leg.extent, leaving):", "if False:"),
         _FINDINGS + "a_volume_does_not_continue_on_an_unseen_disk_alone",
     ),
     mutant(

@@ -526,8 +526,8 @@ class Volume(SparseRecord):
     given_up: tuple[VolumeId, ...] = ()
     """The identities of missing followers that must not rejoin when they return."""
     foreign_epoch: int = 0
-    """An epoch above `epoch` that the other manager of a pair has issued. Its head may still have
-    devices with that epoch, and would take them for those of a new attachment."""
+    """An epoch above `epoch` that a manager of another history has issued. Its head may still
+    have devices with that epoch, and would take them for those of a new attachment."""
 
     @property
     def next_epoch(self) -> int:

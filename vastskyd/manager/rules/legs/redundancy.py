@@ -2,7 +2,7 @@
 
 import math
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 
 import msgspec
 
@@ -88,7 +88,9 @@ def _follow_volume(
         changes = legs_leaving(
             segment, reported, drops_legs=head_drops_legs(context, volume, segment)
         )
-        answering = answering_legs(context, reported) if changes else ()
+        # With parity, no other head can have continued without the remaining legs.
+        leaving = () if segment.parity else changes
+        answering = answering_legs(context, reported, leaving) if changes else ()
         if not can_recover_without(segment, changes, answering):
             if segment.parity is None:
                 continue
@@ -112,7 +114,9 @@ def _follow_volume(
         _track_rebuilds(context, volume, after, reported)
 
 
-def answering_legs(context: PlanningContext, reported: SegmentStatus) -> set[ExtentId]:
+def answering_legs(
+    context: PlanningContext, reported: SegmentStatus, leaving: Collection[ExtentId] = ()
+) -> set[ExtentId]:
     """Returns the active legs whose hosts are certainly alive: the host has just answered, or only
     its vastskyd is down while the head still has a connection."""
     found = set()
@@ -120,7 +124,7 @@ def answering_legs(context: PlanningContext, reported: SegmentStatus) -> set[Ext
         node = context.node_of(leg.extent)
         if leg.condition is not LegCondition.ACTIVE or leg.away or node is None:
             continue
-        if awaits_readmission(context, leg.extent):
+        if awaits_readmission(context, leg.extent, leaving):
             continue
         if context.has_answered(node) or context.ping_timed_out(node):
             found.add(leg.extent)

@@ -1,5 +1,7 @@
 """Looks up and ends the pair of the only manager and its standby manager."""
 
+from collections.abc import Collection
+
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.cluster.events import Severity
@@ -30,10 +32,20 @@ def copy_condition(context: PlanningContext) -> CopyCondition:
     return CopyCondition.COPYING if is_early else condition
 
 
-def awaits_readmission(context: PlanningContext, extent: ExtentId) -> bool:
-    """Returns whether the leg's disk is unseen in a pair. Its readmission attributes all of its
-    writes to the former manager, so a volume must not continue on that leg alone."""
-    disk = context.records.disk_of(extent) if context.records.pair else None
+def awaits_readmission(
+    context: PlanningContext, extent: ExtentId, leaving: Collection[ExtentId] = ()
+) -> bool:
+    """Returns whether a volume must not continue on this leg alone, because its disk is unseen.
+
+    Its readmission attributes all of its writes to the former manager, and would miss a split
+    brain. After a recovery, that takes an unseen `leaving` leg on which another head has continued.
+    """
+    may_diverge = context.records.pair or any(_is_unseen(context, each) for each in leaving)
+    return bool(may_diverge) and _is_unseen(context, extent)
+
+
+def _is_unseen(context: PlanningContext, extent: ExtentId) -> bool:
+    disk = context.records.disk_of(extent)
     return disk is not None and disk.state is DiskState.UNSEEN
 
 

@@ -1,0 +1,153 @@
+"""The hosts that a recovery has missed have continued with epochs and exports of their own."""
+
+import asyncio
+import contextlib
+
+import pytest
+
+from tests.sim.disaster.site import Site
+from tests.sim.fixtures.majorities import HOSTS, power_cut, preview, read, rejoined, write
+from tests.sim.fixtures.managers import settle_on
+from tests.sim.fixtures.recovery import RECORDED_S
+from tests.sim.fixtures.releases import run_older
+from tests.sim.shapes import simulated
+from vastskyd.manager.state.context import DEAD_S
+from vastskyd.model.api import requests
+from vastskyd.model.errors import RefusedError
+from vastskyd.simulator.kernel.blocks import PowerLostError
+
+FIRST, THEIRS, OURS = 1, 2, 3
+LONG_S = 3600.0
+
+
+async def run(site, command):
+    result = await site.run(site.manager, command)
+    assert not result.code, result.output
+    return result.output
+
+
+async def create(site, hosts, options):
+    """Creates the volume v with a leg on each of these hosts."""
+    await settle_on(site, *HOSTS)
+    for disk in [each for each in site.state().disks.values() if each.node in hosts]:
+        await site.ask(requests.SetDiskClass(disk=disk.id, disk_class="chosen"))
+    await run(site, f"volume create v 8M --copies {len(hosts)} --class chosen {options}")
+    await write(site, site.attached_on("v"), FIRST)
+    await asyncio.sleep(RECORDED_S)
+
+
+async def fail_over(site, head, *cut_off):
+    site.world.partition(*cut_off)
+    await site.until("v fails over", 120, lambda: site.attached_on("v") == head)
+    await write(site, head, THEIRS)
+
+
+async def recover(site, host):
+    await asyncio.sleep(2 * DEAD_S)
+    await preview(site, host)
+    await run(site, "cluster recover --again --allow-missing")
+
+
+async def found_again(site, host, *others):
+    site.manager = host
+    await run(site, "cluster init --from-disks")
+    await join(site, *others)
+    await run(site, "cluster recover --allow-missing")
+
+
+async def join(site, *hosts):
+    for host in hosts:
+        token = (await run(site, "cluster token")).split()[-1]
+        site.world.spawn(site.run(host, f"join {token} --replace"))
+
+
+async def move_at_once(site, head):
+    """The head has no time to remove the devices of its last attachment."""
+    async with asyncio.timeout(120):
+        while True:
+            with contextlib.suppress(RefusedError):
+                return await site.ask(requests.MoveVolume(volume="v", head=head))
+            await asyncio.sleep(0.005)
+
+
+@pytest.mark.parametrize("head", ["n2", "n4"], ids=["with a leg", "without a leg"])
+@simulated(lambda: Site(1, hosts=4))
+async def test_a_move_to_a_returning_head_does_not_reuse_its_epoch(site, head):
+    await create(site, ("n1", "n2"), f"--attach n1 --standby {head}")
+    await run(site, "disk retire n4:/dev/disk/by-id/n4-0")  # it would get the replacement leg
+    await fail_over(site, head, "n1")
+    used = site.state_of("v").epoch
+    site.world.hosts[head].mount("v")
+    await recover(site, "n1")
+    await write(site, "n1", OURS)
+    power_cut(site, *{"n2", "n3", "n4"} - {head})
+    site.world.heal()
+    await move_at_once(site, head)
+    await site.until("v has moved", 60, lambda: site.attached_on("v") == head)
+    assert site.state_of("v").epoch > used
+    assert await read(site, head) == {OURS}
+
+
+@simulated(lambda: Site(1, hosts=4))
+async def test_the_other_epoch_is_not_recorded_beside_an_older_release(site, monkeypatch):
+    run_older(monkeypatch, {"n4"}, "0.9.0")
+    await create(site, ("n1", "n2"), "--attach n1 --standby n2")
+    await fail_over(site, "n2", "n1", "n4")
+    await recover(site, "n1")
+    await write(site, "n1", OURS)
+    site.world.heal()
+    await rejoined(site, "n2")
+    assert not site.state_of("v").foreign_epoch
+
+
+@pytest.mark.default_cases("False")
+@pytest.mark.parametrize("founds", [False, True])
+@simulated(lambda: Site(1, hosts=6))
+async def test_a_volume_does_not_leave_one_unseen_leg_for_another(site, founds):
+    """n5 has missed the failover to the leg on n1, and still exports its own to the former head."""
+
+    async def write_or_be_fenced():
+        with contextlib.suppress(PowerLostError):
+            await site.world.hosts["n4"].write("v", 0, OURS)
+            acknowledged.add(OURS)
+
+    acknowledged = {THEIRS}
+    await create(site, ("n1", "n5", "n6"), "--attach n4 --standby n1")
+    power_cut(site, "n6")
+    await write(site, "n4", FIRST)
+    await asyncio.sleep(RECORDED_S)
+    await fail_over(site, "n1", "n4", "n5")
+    site.world.kill_daemon("n5", down_s=LONG_S)
+    power_cut(site, "n1", "n2", *["n3"] * founds)
+    site.world.heal()
+    site.boot("n6")
+    await (found_again(site, "n4", "n6") if founds else recover(site, "n3"))
+    site.world.spawn(write_or_be_fenced())
+    await asyncio.sleep(40)
+    site.world.start_again("n5")
+    if founds:
+        site.reinstall("n1")
+        await join(site, "n1", "n5")
+    else:
+        site.boot("n1")
+        site.boot("n2")
+    await rejoined(site, "n1")
+    await site.until("v is redundant", 120, site.redundant)
+    assert await read(site, "n4") == acknowledged == {THEIRS}
+
+
+@simulated(lambda: Site(1, hosts=4))
+async def test_a_volume_leaves_a_found_leg_for_an_unseen_one(site):
+    """No other head can have continued on the leg that was found."""
+    await create(site, ("n2", "n4"), "--attach n3")
+    site.world.kill_daemon("n4", down_s=LONG_S)
+    await asyncio.sleep(2 * DEAD_S)
+    await run(site, "cluster recover --again --allow-missing")
+    await asyncio.sleep(2 * DEAD_S)
+    power_cut(site, "n2")
+    await write(site, "n3", OURS)
+    site.boot("n2")
+    site.world.start_again("n4")
+    await rejoined(site, "n4")
+    await site.until("v is redundant", 120, site.redundant)
+    assert await read(site, "n3") == {OURS}
