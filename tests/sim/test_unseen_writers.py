@@ -151,3 +151,26 @@ async def test_a_volume_leaves_a_found_leg_for_an_unseen_one(site):
     await rejoined(site, "n4")
     await site.until("v is redundant", 120, site.redundant)
     assert await read(site, "n3") == {OURS}
+
+
+@simulated(lambda: Site(1, hosts=4))
+async def test_a_leg_that_cannot_enter_the_set_gives_no_redundancy(site):
+    """A disk of the set must record it first."""
+    await create(site, ("n2", "n4"), "--attach n3")
+    power_cut(site, "n2")
+    await write(site, "n3", OURS)
+    site.world.kill_daemon("n4", down_s=LONG_S)
+    site.boot("n2")
+
+    async def is_joining():
+        return "joining" in await run(site, "volume show v")
+
+    await site.until("the leg is resynchronized", 60, is_joining)
+    await asyncio.sleep(2 * DEAD_S)
+    cause = "waiting for n4, which is unreachable"
+    status = (await site.run("n3", "status")).output
+    assert "0 of 1 healthy" in status
+    assert f"the leg on n2:/dev/disk/by-id/n2-0 does not count yet: {cause}" in status
+    assert cause in await run(site, "job list")
+    site.world.start_again("n4")
+    await site.until("v is redundant", 60, site.redundant)

@@ -15,6 +15,7 @@ from vastskyd.manager.state.absences import (
     absent_nodes,
     awaits_start,
     describe_absences,
+    waiting_to_join,
     wiping_note,
 )
 from vastskyd.manager.state.clones import has_clones, is_pending, lost_snapshot_advice, source_of
@@ -339,6 +340,10 @@ def _complete_health(
 ) -> tuple[Health, str]:
     """Returns the health of a complete segment. A joining parity leg is not in the quorum yet."""
     joining = [extent for extent in segment.in_state(LegState.JOINING) if extent in own]
+    is_needed = joining and len(segment.in_sync()) < volume.copies_of(segment)
+    if is_needed and (cause := waiting_to_join(context, segment)):
+        why = f"the leg on {_names(context, joining)} does not count yet: {cause}"
+        return Health.DEGRADED, f"{segment_name(volume, segment)}: {why}"
     if segment.parity is None or not joining:
         return Health.REDUNDANT, ""
     why = f"recording the rebuilt leg on {_names(context, joining)}"

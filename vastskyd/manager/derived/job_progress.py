@@ -21,7 +21,12 @@ from vastskyd.manager.rules.legs.copy_changes import missing_bytes, wait_for_spa
 from vastskyd.manager.rules.legs.migration import read_obstacle
 from vastskyd.manager.rules.legs.scrub import scrub_progress
 from vastskyd.manager.rules.pools.unreadable_clones import copy_error
-from vastskyd.manager.state.absences import stopped_nodes, waiting_for_disks, waiting_for_nodes
+from vastskyd.manager.state.absences import (
+    stopped_nodes,
+    waiting_for_disks,
+    waiting_for_nodes,
+    waiting_to_join,
+)
 from vastskyd.manager.state.clones import is_pending, source_of
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.extension import Progress
@@ -256,7 +261,9 @@ def _copying(context: PlanningContext, volume: Volume, extents: list[ExtentId]) 
     if preparing := preparation_note(context, extents):
         return preparing
     if sum(each.condition is LegCondition.ACTIVE for each in found) == len(extents):
-        return waiting_for_head(context, volume, "confirm the new set of legs")
+        segments = (s for s in volume.active_segments() if any(e.extent in extents for e in s.legs))
+        stuck = max((waiting_to_join(context, each) for each in segments), default="")
+        return stuck or waiting_for_head(context, volume, "confirm the new set of legs")
     for segment in volume.segments:
         if obstacle := mirror_obstacle(context, volume, segment):
             return Obstacle(f"segment {segment.index}: {obstacle}")

@@ -19,7 +19,7 @@ from vastskyd.model.cluster.disks import SERVING, DiskState, ExtentState
 from vastskyd.model.cluster.identity import start_caution
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.maintenance import NEVER_S, Maintenance
-from vastskyd.model.cluster.records import AttachmentState, Node, Volume
+from vastskyd.model.cluster.records import AttachmentState, LegState, Node, Segment, Volume
 from vastskyd.model.errors import ConflictError, NoSpaceError
 from vastskyd.model.ids import DiskId, ExtentId, NodeId
 from vastskyd.model.state.reported_state import ExtentCondition
@@ -226,3 +226,11 @@ def waiting_for_disks(context: PlanningContext, extents: Iterable[ExtentId]) -> 
         if disk.state not in SERVING
     )
     return waiting_for_nodes(context, (disk.node for disk in disks)) or min(lost, default="")
+
+
+def waiting_to_join(context: PlanningContext, segment: Segment) -> str:
+    """Returns why no disk of the in-sync set can record the segment's joining legs, which enter the
+    set only after that; empty if one can."""
+    in_sync = segment.in_sync() if segment.in_state(LegState.JOINING) else ()
+    is_stuck = all(waiting_for_disks(context, [extent]) for extent in in_sync)
+    return waiting_for_disks(context, in_sync) if is_stuck else ""
