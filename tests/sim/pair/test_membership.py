@@ -262,3 +262,20 @@ async def test_settings_users_targets_keys_and_tokens_survive_a_takeover(site):
     await join(site, site.add_spare("n2"), token=token)
     site.is_paired = False
     site.boot("n1")
+
+
+@paired(fenced=True)
+async def test_the_pair_is_set_up_again_after_a_tiebreaker_has_failed(site):
+    async def shows(text):
+        return text in (await site.run(site.manager, "status")).output
+
+    standby = site.standby
+    site.world.shared.outdated = {"n3"}
+    await join(site, site.add_spare(site.manager), "--role head")
+    await site.until("status reports the failure", 300, partial(shows, "could not become the"))
+    assert not site.state().pair
+    await site.ctl("node remove n3")
+    site.world.power_cut("n3")
+    site.destroyed.add("n3")
+    await site.until("status has the command", 60, partial(shows, f"--standby-manager {standby}`"))
+    await pair_with(site, standby)
