@@ -136,6 +136,32 @@ async def test_a_volume_does_not_leave_one_unseen_leg_for_another(site, founds):
     assert await read(site, "n4") == acknowledged == {THEIRS}
 
 
+@simulated(lambda: Site(1, hosts=5))
+async def test_blocked_writes_name_the_unseen_host_that_can_release_them(site):
+    """n4 is lost, and the export of n5 has all the data."""
+    await create(site, ("n2", "n4", "n5"), "--attach n3")
+    for host in ("n4", "n5"):
+        site.world.kill_daemon(host, down_s=LONG_S)
+    await asyncio.sleep(2 * DEAD_S)
+    await run(site, "cluster recover --again --allow-missing")
+    await asyncio.sleep(2 * DEAD_S)
+    power_cut(site, "n2")
+    await write(site, "n3", FIRST)
+    power_cut(site, "n4")
+    blocked = site.world.spawn(site.world.hosts["n3"].write("v", 0, OURS))
+    await asyncio.sleep(60)
+    assert not blocked.done()
+    assert "start vastskyd on n5" in (await site.volume("v")).message
+    refusal = (await site.run(site.manager, "node remove n4")).output
+    assert "start vastskyd on n5" in refusal
+    assert "volume delete" not in refusal
+    disk = next(each.id for each in site.state().disks.values() if each.node == "n4")
+    assert "being rebuilt" not in (await site.run(site.manager, f"disk fail {disk}")).output
+    site.world.start_again("n5")
+    await site.until("the write completes", 60, blocked.done)
+    assert await read(site, "n3") == {OURS}
+
+
 @simulated(lambda: Site(1, hosts=4))
 async def test_a_volume_leaves_a_found_leg_for_an_unseen_one(site):
     """No other head can have continued on the leg that was found."""

@@ -23,10 +23,7 @@ def fail_disk(context: PlanningContext, request: FailDisk) -> None:
     else:
         raise ConflictError(
             f"{disk_name(disk)} is {disk.state}, and not in use",
-            hint=(
-                "its legs are already being rebuilt elsewhere; `vastskyctl status` shows the "
-                "progress"
-            ),
+            hint="`vastskyctl status` shows the state of its volumes",
         )
     if disk.reported != reason:
         disk = context.records.update(disk, reported=reason)

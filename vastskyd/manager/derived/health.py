@@ -38,6 +38,7 @@ from vastskyd.manager.state.lost_legs import (
     absent_hosts_note,
     assembly_message,
     lost_legs_hint,
+    readmission_advice,
     reverted_disks_advice,
     stale_leg_advice,
     unseen_disks_advice,
@@ -241,7 +242,8 @@ def _segment_health(
     waiting = [e for e, f in own.items() if f.condition is LegCondition.HELD]
     where = segment_name(volume, segment)
     if waiting:
-        advice = _salvage_advice(context, volume, segment)
+        rejoin = readmission_advice(context, volume)
+        advice = f"; {rejoin}" if rejoin else _salvage_advice(context, volume, segment)
         return Health.STALLED, f"{where}: writes wait for {_names(context, waiting)}{advice}"
     if segment.parity is not None:
         # These legs are given up late, because a rebuild copies all of them.

@@ -6,6 +6,7 @@ from vastskyd.manager.state.absences import is_expected_back
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.leg_status import (
+    active_legs,
     extent_status,
     is_outdated,
     is_readable,
@@ -35,7 +36,12 @@ from vastskyd.model.state.quorum import (
     recovery_set,
     spare_legs,
 )
-from vastskyd.model.state.reported_state import ExtentCondition, VolumeCause, VolumeStatus
+from vastskyd.model.state.reported_state import (
+    ExtentCondition,
+    LegCondition,
+    VolumeCause,
+    VolumeStatus,
+)
 
 _POWER_OFF = "power off any unreachable head of the volume"
 
@@ -135,6 +141,24 @@ def waiting_advice(context: PlanningContext, volume: Volume) -> str:
     return node and f"wait for {node}; if it will not return: `vastskyctl node fail {node}`"
 
 
+def readmission_advice(context: PlanningContext, volume: Volume) -> str:
+    """Names the unseen hosts on whose legs blocked writes continue once they have rejoined; else
+    empty."""
+    status = volume_status(context, volume)
+    nodes = set()
+    for segment in status.segments if status else ():
+        held = [leg.extent for leg in segment.legs if leg.condition is LegCondition.HELD]
+        if held and volume.segment(segment.index).parity is None:
+            unseen = (e for e in active_legs(segment.legs) if awaits_readmission(context, e, held))
+            nodes |= {disk.node for disk in map(context.records.disk_of, unseen) if disk}
+    if not nodes:
+        return ""
+    return (
+        "the remaining legs cannot take writes alone until the manager has read their disks:"
+        f" start vastskyd on {join_names(sorted(nodes))}{old_manager_caution(context.records)}"
+    )
+
+
 def absent_hosts_note(context: PlanningContext, segments: Iterable[Segment]) -> str:
     """Returns a suffix that names the offline hosts with in-sync legs of these segments."""
     disks = (context.records.disk_of(leg) for each in segments for leg in recovery_set(each))
@@ -176,7 +200,7 @@ def _can_connect(context: PlanningContext, extent: ExtentId) -> bool:
 def lost_legs_hint(context: PlanningContext, volume: Volume, on: Attachment) -> str:
     """Returns the next step for an attachment that waits; empty if enough legs are reachable."""
     hint = _last_resort(context, volume, on)
-    return hint and (waiting_advice(context, volume) or hint)
+    return hint and (readmission_advice(context, volume) or waiting_advice(context, volume) or hint)
 
 
 def _last_resort(context: PlanningContext, volume: Volume, on: Attachment) -> str:
@@ -357,7 +381,7 @@ def blocked_io_hint(context: PlanningContext, volume: Volume) -> str:
         return ""
     command = f"`vastskyctl volume failover {volume.name} HEAD`"
     last_resort = f"{_restore_or(context.records)} make its I/O fail: {command}"
-    return waiting_advice(context, volume) or last_resort
+    return readmission_advice(context, volume) or waiting_advice(context, volume) or last_resort
 
 
 def deletion_hint(records: ClusterState, volume: Volume) -> str:
