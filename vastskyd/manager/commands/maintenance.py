@@ -8,7 +8,7 @@ from vastskyd.manager.rules.hosts.managers import has_substitute, make_way, mana
 from vastskyd.manager.rules.hosts.switch_off import only_copies, overloaded
 from vastskyd.manager.state.absences import is_released, stopped_nodes
 from vastskyd.manager.state.context import NotYetError, PlanningContext
-from vastskyd.manager.state.first_reports import awaited_hosts
+from vastskyd.manager.state.first_reports import awaited_hosts, is_about_to_report
 from vastskyd.model.api.requests import MaintainNode, ResumeNode, StopCluster
 from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
@@ -43,9 +43,8 @@ def maintain_node(context: PlanningContext, request: MaintainNode) -> Job:
     switched off."""
     node = context.records.node(request.node)
     _check_duration(request.for_s)
-    status = context.node_status[node.id]
-    if request.shutting_down and context.may_wait and status.online and status.report is None:
-        raise NotYetError  # without the boot id, its first report would count as its return
+    if context.may_wait and _awaits_report(context, request, node):
+        raise NotYetError
     if not request.shutting_down:
         check_not_held(node)
         if _gives_up_manager_role(context, node, force=request.force):
@@ -69,6 +68,15 @@ def maintain_node(context: PlanningContext, request: MaintainNode) -> Job:
     if request.shutting_down:
         context.end_job(job, f"{node.id} is shutting down")
     return context.records.jobs[job.id]
+
+
+def _awaits_report(context: PlanningContext, request: MaintainNode, node: Node) -> bool:
+    """Returns whether the host's next report could be taken for its return. A notice is urgent,
+    and needs only the boot id."""
+    status = context.node_status[node.id]
+    if status.report is None:
+        return request.shutting_down and status.online
+    return request.until_back and is_about_to_report(context, node.id)
 
 
 def _with_volumes_closed(context: PlanningContext, plan: Maintenance) -> Maintenance:
@@ -109,8 +117,10 @@ def _check_dispensable(context: PlanningContext, node: Node) -> None:
 
 
 def _begin(context: PlanningContext, node: Node, request: MaintainNode) -> None:
-    report = context.node_status[node.id].report
-    until_back = request.until_back or request.shutting_down
+    status = context.node_status[node.id]
+    report, until_back = status.report, request.until_back or request.shutting_down
+    # After a restart, the daemon can send its notice before its first report.
+    knows_life = until_back and (status.fresh or not request.shutting_down)
     plan = Maintenance(
         until_s=context.wall_s + request.for_s,
         for_s=request.for_s,
@@ -118,8 +128,8 @@ def _begin(context: PlanningContext, node: Node, request: MaintainNode) -> None:
         forced=request.force,
         until_back=until_back,
         boot_id="" if report is None else report.boot_id,
-        life=report.life if report is not None and until_back else "",
-        began_offline=report is None and not context.node_status[node.id].online,
+        life=report.life if report is not None and knows_life else "",
+        began_offline=report is None and not status.online,
         released=is_released(context, node),
         shutting_down=request.shutting_down,
     )
