@@ -19,7 +19,6 @@ from tests.tiers import long_except
 from vastskyd.head.blocked_volumes import BLOCKED_S
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobKind
-from vastskyd.node.agent import NodeAgent
 from vastskyd.node.shutdown.departure import REPEAT_S, STALLED_S
 
 PAUSE_S = 4.0
@@ -154,34 +153,6 @@ def test_a_first_report_to_a_new_leader_is_no_return(monkeypatch: pytest.MonkeyP
         await notice
         await asyncio.sleep(3)
         assert cluster.state().node("n1").maintenance
-
-    on_three(body, [], "n2")
-
-
-@pytest.mark.parametrize("option", ["shutting_down", "until_back"])
-def test_the_first_report_after_an_upgrade_is_no_return(
-    monkeypatch: pytest.MonkeyPatch, option: str
-) -> None:
-    """The manager still has the last report of the former vastskyd."""
-
-    async def body(_: Writers, cluster: SimCluster) -> None:
-        report, is_starting = NodeAgent._report, True
-
-        async def report_late(agent, content):
-            is_late = is_starting and agent is cluster.members["n3"]._agent
-            return not is_late and await report(agent, content)
-
-        monkeypatch.setattr(NodeAgent, "_report", report_late)
-        cluster.world.kill_daemon("n3")
-        await asyncio.sleep(cluster.world.restart_s + 2)
-        request = cluster.spawn(cluster.ask(maintain("n3", **{option: True}), by="n3"))
-        await asyncio.sleep(1)
-        is_starting = False
-        await request
-        await asyncio.sleep(5)
-        assert cluster.state().node("n3").maintenance
-        cluster.world.kill_daemon("n3")
-        await cluster.until("n3 is back", 30, lambda: not cluster.state().node("n3").maintenance)
 
     on_three(body, [], "n2")
 

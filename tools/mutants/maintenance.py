@@ -14,6 +14,7 @@ _IN_TURN = f"{_TESTS}::test_each_host_is_switched_off_in_turn_while_a_volume_is_
 _MONITOR = "vastskyd/manager/restart_monitor.py"
 _RESTARTS = "tests/sim/test_restarts.py"
 _REBOOTS = "tests/sim/test_plain_reboots.py::test_"
+_LATE = "tests/sim/test_late_reports.py::test_"
 _JOINT = "tests/sim/test_joint_shutdowns.py::test_"
 _UPS = "tests/sim/test_ups.py::test_"
 _RACES = "tests/sim/test_ups_races.py::test_"
@@ -114,9 +115,30 @@ MUTANTS = (
     mutant(
         "shutdown-notice-is-forgotten",
         "a host's first report to a new leader ends the maintenance of its shutdown",
-        "vastskyd/manager/commands/maintenance.py",
-        ("raise NotYetError  # without the boot", "pass  # without the boot"),
+        _COMMAND,
+        ("return request.shutting_down and status.online", "return False"),
         f"{_REBOOTS}a_first_report_to_a_new_leader_is_no_return",
+    ),
+    mutant(
+        "shutdown-notice-records-former-daemon",
+        "a restarted daemon's first report ends the maintenance of its shutdown",
+        _COMMAND,
+        ("until_back and (status.fresh or not request.shutting_down)", "until_back"),
+        f"{_LATE}the_first_report_after_an_upgrade_is_no_return[shutting_down]",
+    ),
+    mutant(
+        "maintenance-records-former-daemon",
+        "a restarted daemon's first report ends a maintenance with --until-online",
+        _COMMAND,
+        ("return request.until_back and is_about_to_report(context, node.id)", "return False"),
+        f"{_LATE}the_first_report_after_an_upgrade_is_no_return[until_back]",
+    ),
+    mutant(
+        "stop-records-former-boot",
+        "a stopped cluster starts although one host has not rebooted",
+        _COMMAND,
+        ("raise NotYetError  # with a former boot id", "pass  # with a former boot id"),
+        f"{_LATE}a_reboot_before_a_stop_does_not_count",
     ),
     mutant(
         "shutdown-delays-assembly",

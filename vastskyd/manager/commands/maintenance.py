@@ -142,6 +142,8 @@ def _begin(context: PlanningContext, node: Node, request: MaintainNode) -> None:
 
 def stop_cluster(context: PlanningContext, _request: StopCluster) -> Job:
     """Stops all hosts that are not dead. The job belongs to the maintenance of the leader."""
+    if context.may_wait and any(is_about_to_report(context, n) for n in context.records.nodes):
+        raise NotYetError  # with a former boot id, a host would count as rebooted
     for node in [each for each in context.records.nodes.values() if not context.is_gone(each.id)]:
         boot_id = report.boot_id if (report := context.node_status[node.id].report) else ""
         plan = Maintenance(until_s=NEVER_S, forced=True, stopped=True, boot_id=boot_id)

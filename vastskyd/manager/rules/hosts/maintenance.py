@@ -53,8 +53,8 @@ def follow_maintenance(context: PlanningContext) -> None:
         plan = node.maintenance
         if plan is None:
             continue
-        online = context.node_status[node.id].online
-        report = context.node_status[node.id].report
+        status = context.node_status[node.id]
+        online, report = status.online, status.report
         # A change of managers restarts the services of every host, which is not its return.
         restarts = bool(plan.life and context.all_running_jobs(JobKind.MANAGE))
         if restarts and report and report.boot_id == plan.boot_id and report.life != plan.life:
@@ -71,7 +71,7 @@ def follow_maintenance(context: PlanningContext) -> None:
             and not 0 < plan.departs_until_s - context.wall_s <= 2 * DEPARTURE_S
         ):
             _put(context, node, msgspec.structs.replace(plan, departs_until_s=0.0))
-        elif plan.until_back and report and online and not (plan.life or plan.shutting_down):
+        elif plan.until_back and report and online and status.fresh and not plan.life:
             known = msgspec.structs.replace(plan, boot_id=report.boot_id, life=report.life)
             _put(context, node, known)
         elif not (online or plan.left or restarts or _may_be_booting(context, node, plan)):
