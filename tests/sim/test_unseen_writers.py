@@ -151,15 +151,37 @@ async def test_blocked_writes_name_the_unseen_host_that_can_release_them(site):
     blocked = site.world.spawn(site.world.hosts["n3"].write("v", 0, OURS))
     await asyncio.sleep(60)
     assert not blocked.done()
-    assert "start vastskyd on n5" in (await site.volume("v")).message
+    assert "let n5 rejoin" in (await site.volume("v")).message
     refusal = (await site.run(site.manager, "node remove n4")).output
-    assert "start vastskyd on n5" in refusal
+    assert "let n5 rejoin" in refusal
     assert "volume delete" not in refusal
     disk = next(each.id for each in site.state().disks.values() if each.node == "n4")
     assert "being rebuilt" not in (await site.run(site.manager, f"disk fail {disk}")).output
+    assert "let n5 rejoin" in (await site.run(site.manager, f"disk retire {disk}")).output
     site.world.start_again("n5")
     await site.until("the write completes", 60, blocked.done)
     assert await read(site, "n3") == {OURS}
+
+
+@simulated(lambda: Site(1, hosts=7))
+async def test_the_advice_for_blocked_writes_holds_in_a_cluster_from_disks(site):
+    """vastskyd runs on n5, but in the former cluster."""
+    await create(site, ("n5", "n6", "n7"), "--attach n4")
+    power_cut(site, *HOSTS)
+    await asyncio.sleep(60)
+    await found_again(site, "n4", "n7")
+    await asyncio.sleep(60)
+    power_cut(site, "n7")
+    await write(site, "n4", FIRST)
+    power_cut(site, "n6")
+    blocked = site.world.spawn(site.world.hosts["n4"].write("v", 0, OURS))
+    await asyncio.sleep(60)
+    assert not blocked.done()
+    status = " ".join((await site.run(site.manager, "status")).output.split())
+    assert "let n5 rejoin" in status
+    assert "join TOKEN --replace" in status
+    await join(site, "n5")
+    await site.until("the write completes", 60, blocked.done)
 
 
 @simulated(lambda: Site(1, hosts=4))

@@ -155,7 +155,7 @@ def readmission_advice(context: PlanningContext, volume: Volume) -> str:
         return ""
     return (
         "the remaining legs cannot take writes alone until the manager has read their disks:"
-        f" start vastskyd on {join_names(sorted(nodes))}{old_manager_caution(context.records)}"
+        f" let {join_names(sorted(nodes))} rejoin, as `vastskyctl status` describes"
     )
 
 

@@ -21,7 +21,12 @@ from vastskyd.manager.state.kept_legs import (
     last_copy_note,
 )
 from vastskyd.manager.state.leg_status import leg_statuses
-from vastskyd.manager.state.lost_legs import deletion_command, deletion_hint, lost_with
+from vastskyd.manager.state.lost_legs import (
+    deletion_command,
+    deletion_hint,
+    lost_with,
+    readmission_advice,
+)
 from vastskyd.manager.state.space.reserve import evacuation_shortage
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.manager.state.waits import Lack, Obstacle
@@ -64,12 +69,14 @@ def retire(context: PlanningContext, disk: Disk) -> Job:
         )
     if legs and disk.state not in SERVING:
         names = sorted({volume.name for volume, _, _ in legs})
+        blocked = filter(None, (readmission_advice(context, volume) for volume, _, _ in legs))
+        rebuild = (
+            "they are rebuilt elsewhere if there is space (`vastskyctl status` reports a "
+            "shortage), or else on a replacement that you enrol"
+        )
         raise BusyError(
             f"{disk_name(disk)} holds legs of {', '.join(names)}",
-            hint=(
-                "they are rebuilt elsewhere if there is space (`vastskyctl status` reports a "
-                "shortage), or else on a replacement that you enrol; retire the disk afterwards"
-            ),
+            hint=f"{next(blocked, rebuild)}; retire the disk afterwards",
         )
     if disk.state not in SERVING or context.is_dead(disk.node):
         check_kept_legs(context, disk, BusyError)
