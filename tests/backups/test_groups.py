@@ -72,5 +72,5 @@ def test_unreadable_backup_is_not_taken_for_a_missing_one(group: Volume, name: s
         assert names(run(group, Operation.FIND, selector="wal", alone=True)) == ["wal@t2"]
     assert names(run(group, Operation.FIND, selector="db@t1")) == ["db@t1", "wal@t1"]
     back_up(group, "wal", 3)
-    back_up(group, "db", 3, Keep(last=9))
+    back_up(group, "db", 3, Keep(last=1))
     assert (group.folder / WAL / "snapshots" / newest["wal"].id).exists()

@@ -159,12 +159,16 @@ def test_a_volume_that_is_detached_between_two_signals_keeps_its_legs(apart_s):
 
 def test_volumes_without_a_head_leave_the_copy_budget_to_others():
     async def body(writers):
+        def are_degraded():
+            return all(len(cluster.state_of(n).segments[0].in_sync()) < 3 for n in writers.names)
+
         cluster = writers.cluster
         for writers.head in ["h1"] * 5 + ["h2"] * 2:
             assert await cluster.checker.write(writers.head, await writers.add("three"), 0)
         cluster.world.power_cut("s1")
         for name in writers.names:
             assert await cluster.checker.write(cluster.attached_on(name), name, 1)
+        await cluster.until("the manager knows all dropped legs", 30, are_degraded)
         cluster.world.power_cut("h1")
         cluster.power_on("s1")
         for name in writers.names[5:]:

@@ -224,7 +224,10 @@ MUTANTS = (
         "fence-orphans-stay",
         "a device stack that is not in the desired state remains",
         _HEAD,
-        ("            if volume not in wanted:\n", "            if volume in self._acts:\n"),
+        (
+            "            if volume not in wanted:\n",
+            "            if volume in self._batches.running:\n",
+        ),
         f"{_FENCED}::test_a_fenced_head_takes_its_stack_down",
     ),
     mutant(
