@@ -65,7 +65,7 @@ Suggests:       samba-winbind-clients
 Suggests:       vastsky-objects
 Suggests:       vastskyd-doc
 Suggests:       xfsprogs
-Requires(post): findutils grep kmod systemd-udev
+Requires(post): coreutils findutils grep kmod systemd-udev
 Requires(preun): coreutils
 %{?systemd_requires}
 
@@ -236,6 +236,8 @@ systemd-sysusers vastskyd.conf || :
 %tmpfiles_create vastskyd.conf
 %systemd_post vastskyd.service
 if [ -d /run/systemd/system ]; then
+    # udev may have read the rules before their group existed, and reloads only if a file changed.
+    touch -c %{_udevrulesdir}/56-vastsky.rules || :
     udevadm control --reload || :
     udevadm trigger --action=change --subsystem-match=block \
         --property-match='DM_NAME=vastsky-volume-*' \
@@ -307,7 +309,7 @@ done
 %ghost %missingok %dir %{_rundir}/vastsky/export
 %{_unitdir}/vastsky*
 %exclude %{_unitdir}/vastsky-csi.service
-%{_udevrulesdir}/*-vastsky.rules
+%verify(not mtime) %{_udevrulesdir}/*-vastsky.rules
 %{_datadir}/dbus-1/interfaces/org.vastsky.Vastsky1.xml
 %{_datadir}/dbus-1/system-services/org.vastsky.Vastsky1.service
 %{_datadir}/dbus-1/system.d/org.vastsky.Vastsky1.conf

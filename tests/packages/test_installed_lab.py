@@ -180,3 +180,18 @@ def test_purging_leaves_nothing_but_what_is_on_the_disks(
         timeout_s=60,
     ).stdout
     assert left == ""
+
+
+def test_udev_has_read_the_rules_before_the_group_existed(debs: tuple[Path, ...]) -> None:
+    """Any device event between unpacking and configuration causes that."""
+    with Lab() as lab:
+        lab.up(["host"])
+        guest = lab["host"]
+        for deb in debs:
+            guest.put(f"/root/{deb.name}", deb.read_bytes())
+        guest.run("dpkg --unpack /root/*.deb", 120)
+        guest.run("udevadm control --reload && udevadm trigger --settle /dev/null", 60)
+        guest.run("journalctl --sync && journalctl -u systemd-udevd | grep 'group.*vastsky-export'")
+        guest.run("DEBIAN_FRONTEND=noninteractive dpkg --configure -a", 120)
+        guest.run("dmsetup create extent --uuid VASTSKY-EXTENT-0 --table '0 8 error'", 60)
+        assert guest.run("stat -L -c %G /dev/mapper/extent").stdout == "vastsky-export\n"

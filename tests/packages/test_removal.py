@@ -161,7 +161,7 @@ def test_rpm_runs_the_same_check_on_removal() -> None:
     ]
 
 
-CALLED = ("rm", "udevadm", "systemd-sysusers", "busctl", "modprobe")
+CALLED = ("rm", "touch", "udevadm", "systemd-sysusers", "busctl", "modprobe")
 
 
 def called(host: Host, script: Path, *words: str, **more: str) -> list[str]:
@@ -195,7 +195,8 @@ def test_installing_into_an_image_does_not_affect_the_build_host(host: Host) -> 
     assert made == [f"systemd-sysusers --root={image} vastskyd.conf"]
     here = called(host, POSTINST, "configure", "0.1.0")
     assert here[0] == "systemd-sysusers vastskyd.conf"
-    assert [each.split()[0] for each in here[1:]] == ["udevadm", "udevadm", "busctl", "modprobe"]
+    programs = [each.split()[0] for each in here[1:]]
+    assert programs == ["touch", "udevadm", "udevadm", "busctl", "modprobe"]
     (host.top / "run/systemd/system").rmdir()
     assert called(host, POSTINST, "configure") == ["systemd-sysusers vastskyd.conf"]
 

@@ -73,7 +73,9 @@ def test_install_and_remove(system: System, capsys: pytest.CaptureFixture[str]) 
     for name in ("org.vastsky.Vastsky1.conf", "org.vastsky.vastsky1.policy"):
         ElementTree.parse(installed[name])
     programs = [command.split()[0] for command in system.commands]
-    assert programs.index("systemd-sysusers") < programs.index("udevadm") < programs.index("busctl")
+    order = [programs.index(name) for name in ("systemd-sysusers", "touch", "udevadm", "busctl")]
+    assert order == sorted(order)
+    assert f"touch -c {installed['56-vastsky.rules']}" in system.commands
     output = capsys.readouterr().out
     assert "apt install dmsetup udev" in output
     assert "next: `systemctl enable --now vastskyd`" in output

@@ -129,8 +129,9 @@ class Installer:
 
     def _activate(self) -> None:
         local = self.root / "usr/local/lib"
-        # udev resolves group names when it reads the rules, so the users come first.
         self._command("systemd-sysusers", str(local / "sysusers.d/vastskyd.conf"))
+        # udev resolves group names when it reads the rules, and reloads only if a file has changed.
+        self._command("touch", "-c", str(local / "udev/rules.d/56-vastsky.rules"))
         self._command("systemd-tmpfiles", "--create", str(local / "tmpfiles.d/vastskyd.conf"))
         self._reload()
         self._try(
