@@ -198,6 +198,10 @@ class Browser:
         """Clicks the element with this name, or else the first whose name contains it."""
         self.wait(f"{text!r} can be clicked", _MODAL + _CLICK, text, css)
 
+    def await_closed_dialog(self) -> None:
+        """Waits until the dialog's request was answered. Loading a page earlier may cancel it."""
+        self.wait("the dialog is closed", "return document.querySelector('dialog') === null")
+
     def field(self, label: str) -> Element:
         """Returns the input that has this label."""
         script = f"""{_MODAL} return [...modal.querySelectorAll("label")].find(each =>

@@ -58,7 +58,7 @@ def test_life_of_a_store(host: SimulatedHost, show: Show) -> None:
     assert (key.read_only, key.buckets) == (True, ("photos", "videos"))
     page.click("Close")
     page.find("main tr", f"web{key.id}Read onlyphotos, videos")
-    page.wait("it is closed", "return document.querySelector('dialog') === null")
+    page.await_closed_dialog()
     kept = "[document.body.outerHTML, location.href, localStorage, sessionStorage]"
     assert key.secret not in page.run(f"return JSON.stringify({kept})")
     page.click("Remove: web")

@@ -106,7 +106,7 @@ def test_late_job_failure_is_shown_until_dismissed(show: Show) -> None:
     page.fill("Name", "web")
     page.fill("Size", "1G")
     page.click("Create")
-    page.wait("the dialog is closed", "return document.querySelector('dialog') === null")
+    page.await_closed_dialog()
     cluster.ended = job(
         state=JobState.FAILED, error_code="NoSpace", message="a disk was lost", hint="enrol `one`"
     )
@@ -289,7 +289,7 @@ def test_dialog_is_usable_by_keyboard(show: Show) -> None:
             page.run(focus).strip() != "Overview"
         )
     page.press("Escape")
-    page.wait("the dialog is closed", "return document.querySelector('dialog') === null")
+    page.await_closed_dialog()
     assert page.run(focus) == "Create volume"
 
 
@@ -397,7 +397,7 @@ def test_accessibility_rules(show: Show) -> None:
         page.find("dialog h2")
         _check_rules(page, name)
         page.press("Escape")
-        page.wait("it is closed", "return document.querySelector('dialog') === null")
+        page.await_closed_dialog()
 
 
 @pytest.mark.long
@@ -423,7 +423,7 @@ def test_accessibility_rules_of_shares_stores_and_backups(show: Show) -> None:
             page.find("dialog h2")
             _check_rules(page, name)
             page.press("Escape")
-            page.wait("it is closed", "return document.querySelector('dialog') === null")
+            page.await_closed_dialog()
 
 
 def test_a_redundant_volume_shows_its_errors(show: Show) -> None:
