@@ -42,6 +42,7 @@ from vastskyd.storage.disk_ages import DiskAges
 from vastskyd.storage.disk_probes import DiskProbes
 from vastskyd.storage.enrolled_disks import EnrolledDisk, EnrolledDisks
 from vastskyd.storage.export_budget import ExportBudget
+from vastskyd.storage.export_failures import ExportFailures
 from vastskyd.storage.export_servers import ExportServers
 from vastskyd.storage.extent_metadata import with_specs
 from vastskyd.storage.extent_reads import ExtentReads
@@ -139,6 +140,7 @@ class StorageRole:
         # The disks that this pass leaves unchanged: they hang, or still have a stale export.
         self._blocked: set[DiskId] = set()
         self._removal_error = ""
+        self._failures = ExportFailures(clock)
         self._budget = ExportBudget(clock)
         self._unused = UnusedExports(self._record)
         self._servers = ExportServers(self._exports, self._clock)
@@ -149,6 +151,7 @@ class StorageRole:
             "disks cannot be listed": self._enrolled.scan_error,
             "disk metadata is full": self._enrolled.overflow,
             "volumes are not served by iSCSI": "; ".join(self._caches.refused.values()),
+            "an export cannot be added": self._failures.problem,
             "an export cannot be removed": self._removal_error,
             "swap can deadlock this host": self._swap_problem,
         }
@@ -434,10 +437,13 @@ class StorageRole:
         heads = {spec.head for spec in desired.extents}
         outdated = self._servers.outdated(desired.servers, observed.servers)
         for server in (needed := [each for each in outdated if each.head in heads]):
-            with self._retried(f"export server for {server.head}"):
+            what = f"export server for {server.head}"
+            with self._retried(what), self._failures.attempt(server.head):
                 await self._servers.ensure(server)
         exports = await self._exports.exports() if needed else observed.exports
         exported = {(export.head, export.extent) for export in exports}
+        missing = {(spec.head, spec.id) for spec in desired.extents} - exported
+        self._failures.keep({*missing, *((server.head, None) for server in needed)})
         mapped = await self._mapped()
         devices = {device.name: device.device for device in mapped}
         in_use = local_legs(mapped)
@@ -459,7 +465,8 @@ class StorageRole:
                 self._retry = True
                 continue  # each failing attempt would delay the next start of its server
             export, disk = wanted_export(spec, spec.head), self._enrolled.get(spec.disk)
-            with self._retried(f"export of {spec.id} to {spec.head}"):
+            what = f"export of {spec.id} to {spec.head}"
+            with self._retried(what), self._failures.attempt(spec.head, spec.id):
                 await self._exports.add(export, device, unaligned=is_unaligned(spec, disk))
                 self._unused.note_added(export)
                 added = True

@@ -472,8 +472,8 @@ async def open_device(qmp: Qmp, command: qmp_commands.Command) -> None:
                     f"{error} after {OPEN_TIMEOUT_S:g} s",
                     hint=(
                         "udev should assign extents to the group vastsky-export: see `journalctl "
-                        "-u systemd-udevd`, then `udevadm trigger --subsystem-match=block "
-                        "--property-match='DM_NAME=vastsky-extent-*'`"
+                        "-u systemd-udevd`, restart that unit, and run `udevadm trigger "
+                        "--subsystem-match=block --property-match='DM_NAME=vastsky-extent-*'`"
                     ),
                 ) from error
         else:
