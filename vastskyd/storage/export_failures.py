@@ -23,8 +23,8 @@ class ExportFailures:
 
     @property
     def problem(self) -> str:
-        """The error of one subject that has kept failing; empty if there is none."""
-        return next(iter(self._lasting.values()), "")
+        """The latest error of a subject that has kept failing; empty if there is none."""
+        return next(reversed(self._lasting.values()), "")
 
     def keep(self, missing: Collection[Subject]) -> None:
         """Forgets the subjects that exist now, or are no longer wanted."""
@@ -32,11 +32,15 @@ class ExportFailures:
         self._lasting = {each: text for each, text in self._lasting.items() if each in missing}
 
     @contextmanager
-    def attempt(self, head: NodeId, extent: ExtentId | None = None) -> Iterator[None]:
+    def attempt(self, what: str, subject: Subject) -> Iterator[None]:
+        began_s = self._clock.monotonic_s()
         try:
             yield
         except VastskyError as error:
-            now_s = self._clock.monotonic_s()
-            if now_s - self._since_s.setdefault((head, extent), now_s) >= LASTING_S:
-                self._lasting[head, extent] = "; ".join(filter(None, (error.message, error.hint)))
+            self._lasting.pop(subject, None)
+            if self._clock.monotonic_s() - self._since_s.setdefault(subject, began_s) >= LASTING_S:
+                text = "; ".join(filter(None, (error.message, error.hint)))
+                self._lasting[subject] = f"{what}: {text}"
             raise
+        self._since_s.pop(subject, None)
+        self._lasting.pop(subject, None)

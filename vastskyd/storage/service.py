@@ -151,7 +151,7 @@ class StorageRole:
             "disks cannot be listed": self._enrolled.scan_error,
             "disk metadata is full": self._enrolled.overflow,
             "volumes are not served by iSCSI": "; ".join(self._caches.refused.values()),
-            "an export cannot be added": self._failures.problem,
+            "exporting fails": self._failures.problem,
             "an export cannot be removed": self._removal_error,
             "swap can deadlock this host": self._swap_problem,
         }
@@ -438,7 +438,7 @@ class StorageRole:
         outdated = self._servers.outdated(desired.servers, observed.servers)
         for server in (needed := [each for each in outdated if each.head in heads]):
             what = f"export server for {server.head}"
-            with self._retried(what), self._failures.attempt(server.head):
+            with self._retried(what), self._failures.attempt(what, (server.head, None)):
                 await self._servers.ensure(server)
         exports = await self._exports.exports() if needed else observed.exports
         exported = {(export.head, export.extent) for export in exports}
@@ -466,7 +466,7 @@ class StorageRole:
                 continue  # each failing attempt would delay the next start of its server
             export, disk = wanted_export(spec, spec.head), self._enrolled.get(spec.disk)
             what = f"export of {spec.id} to {spec.head}"
-            with self._retried(what), self._failures.attempt(spec.head, spec.id):
+            with self._retried(what), self._failures.attempt(what, (spec.head, spec.id)):
                 await self._exports.add(export, device, unaligned=is_unaligned(spec, disk))
                 self._unused.note_added(export)
                 added = True
