@@ -19,6 +19,7 @@ from tools.lab.network import agent_link
 from tools.lab.progress import CLOCK, Deadline, poll
 
 from .affinity import keep_together
+from .mappings import raise_mapping_limit
 from .root import EARLY_TARGET
 
 RESTARTING = "reboot: Restarting system"
@@ -86,6 +87,7 @@ class UmlGuest(Guest):
 
     def _launch(self, incoming: bool) -> None:
         """With `incoming`, the boot ends before the services, which need the host's identity."""
+        raise_mapping_limit()
         self._serve_disks()
         argv = [*self.segments.prefix, *self._command_line()]
         argv += [f"systemd.unit={EARLY_TARGET}"] if incoming else []

@@ -1,0 +1,18 @@
+"""Raises this machine's limit on the memory mappings of a process."""
+
+from __future__ import annotations
+
+import contextlib
+from pathlib import Path
+
+MAX_MAP_COUNT = Path("/proc/sys/vm/max_map_count")
+MAPPINGS = 1 << 20
+"""A guest's process can need one mapping on the host for each of its pages. With the kernel's
+default of 65530, a process that uses more than 256 MiB can therefore crash or hang."""
+
+
+def raise_mapping_limit() -> None:
+    # In a container, the setting can be read-only. Few tests have such a large process.
+    with contextlib.suppress(OSError):
+        if int(MAX_MAP_COUNT.read_text()) < MAPPINGS:
+            MAX_MAP_COUNT.write_text(f"{MAPPINGS}\n")
