@@ -387,10 +387,11 @@ async def test_a_released_leg_takes_writes_to_its_logged_blocks(stack: Stack) ->
     world = stack.world
     await start(stack, 1, 2)
     await world.refuse_writes(stack.paths[0], MD_DATA_OFFSET_BYTES + FAR)
-    for _ in range(2):
-        with pytest.raises(OSError, match="Input/output"):
-            await asyncio.wait_for(world.write(stack.array, FAR, OTHER), 20)
-        await world.mend_path(stack.paths[0])
+    with pytest.raises(OSError, match="Input/output"):
+        await asyncio.wait_for(world.write(stack.array, FAR, OTHER), 20)
+    await world.mend_path(stack.paths[0])
+    with pytest.raises(OSError, match="Input/output"):
+        await asyncio.wait_for(world.write(stack.array, FAR, OTHER), 20)
     await world.kernel.md.store_bad_blocks(stack.array, tuple((await stack.shown()).write_errors))
     await world.write(stack.array, FAR, OTHER)
     assert await read(stack, FAR) == OTHER
