@@ -693,7 +693,12 @@ class ProblemKind(StrEnum):
         Severity.WARNING,
         Remedy.DAEMON,
         "A task on a node keeps failing, or a prerequisite is missing.",
-        phrases=("missing programs", "missing kernel modules", "missing units or udev rules"),
+        phrases=(
+            "missing programs",
+            "missing kernel modules",
+            "missing units or udev rules",
+            "exporting fails",
+        ),
     )
 
 
