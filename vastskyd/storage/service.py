@@ -61,6 +61,7 @@ from vastskyd.storage.extents import (
 )
 from vastskyd.storage.inventory import superblocks, with_storage
 from vastskyd.storage.latency_monitor import LatencyMonitor
+from vastskyd.storage.observed import Observed
 from vastskyd.storage.progress import measure_progress
 from vastskyd.storage.smart_monitor import SmartMonitor
 from vastskyd.storage.unused_exports import UnusedExports
@@ -78,14 +79,6 @@ _SCAN_PAUSE_S = 0.5
 _SCAN_FAILED_S = 5.0
 # Clocks are rounded, so a short wait could otherwise become 0 and the loop would spin.
 _REST_MIN_S = 0.01
-
-
-class _Observed(msgspec.Struct, frozen=True):
-    """The host's exports, the heads that have an export server, and its device-mapper devices."""
-
-    exports: tuple[Export, ...]
-    servers: tuple[NodeId, ...]
-    devices: tuple[DmDevice, ...]
 
 
 class StorageRole:
@@ -124,7 +117,7 @@ class StorageRole:
         self._scanned_s = float("-inf")
         self._scan_due = True
         # The input of a pass that had nothing to change. Each scan of the disks resets it.
-        self._converged: tuple[StorageDesiredState, _Observed] | None = None
+        self._converged: tuple[StorageDesiredState, Observed] | None = None
         self._last_report = StorageReportedState()
         self._changes = DeviceChanges(kernel, clock)
         self._devices: dict[str, DmDevice] = {}
@@ -276,7 +269,7 @@ class StorageRole:
             or any(disk.enrol for disk in desired.disks)
         )
 
-    async def _look(self) -> _Observed:
+    async def _look(self) -> Observed:
         """Observes the host. Stops export servers that do not answer, because they cannot be told
         to remove an export. `_export` starts them again."""
         try:
@@ -287,10 +280,10 @@ class StorageRole:
             await self._stop_stuck_servers()
         return await self._observe()
 
-    async def _observe(self) -> _Observed:
+    async def _observe(self) -> Observed:
         exports, servers = await self._exports.exports(), await self._exports.servers()
         self._unused.note_seen(each for each in exports if each.extent in self._specs)
-        return _Observed(exports, servers, await self._mapped())
+        return Observed(exports, servers, await self._mapped())
 
     async def _mapped(self) -> tuple[DmDevice, ...]:
         """Returns all device-mapper devices, but reads only those that may have changed."""
@@ -395,9 +388,7 @@ class StorageRole:
         for head in stuck or servers:
             await self._exports.stop_server(head)
 
-    async def _remove_stale_exports(
-        self, desired: StorageDesiredState, observed: _Observed
-    ) -> bool:
+    async def _remove_stale_exports(self, desired: StorageDesiredState, observed: Observed) -> bool:
         """Fences old heads: removes all exports that do not match the desired state. This precedes
         any write of an epoch and any new export. Returns whether there were any."""
         stale = [
@@ -432,7 +423,7 @@ class StorageRole:
         return disk not in self._blocked
 
     async def _export(
-        self, desired: StorageDesiredState, observed: _Observed, pass_began_s: float
+        self, desired: StorageDesiredState, observed: Observed, pass_began_s: float
     ) -> None:
         heads = {spec.head for spec in desired.extents}
         outdated = self._servers.outdated(desired.servers, observed.servers)
@@ -555,7 +546,7 @@ class StorageRole:
 
     # --- report -------------------------------------------------------------------------
 
-    def _report(self, desired: StorageDesiredState, observed: _Observed) -> StorageReportedState:
+    def _report(self, desired: StorageDesiredState, observed: Observed) -> StorageReportedState:
         served = {export.extent: export for export in observed.exports}
         mapped = {extent for each in observed.devices if (extent := parse_extent_uuid(each.uuid))}
         names = {device.name for device in observed.devices}
