@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-import contextlib
+import functools
+import sys
 from pathlib import Path
 
 MAX_MAP_COUNT = Path("/proc/sys/vm/max_map_count")
@@ -11,8 +12,15 @@ MAPPINGS = 1 << 20
 default of 65530, a process that uses more than 256 MiB can therefore crash or hang."""
 
 
+@functools.cache
 def raise_mapping_limit() -> None:
-    # In a container, the setting can be read-only. Few tests have such a large process.
-    with contextlib.suppress(OSError):
+    try:
         if int(MAX_MAP_COUNT.read_text()) < MAPPINGS:
             MAX_MAP_COUNT.write_text(f"{MAPPINGS}\n")
+    except OSError as error:
+        # In a container, the setting can be read-only. Few tests have such a large process.
+        print(
+            f"lab: warning: cannot raise vm.max_map_count to {MAPPINGS} ({error.strerror}), so a"
+            " large process in a guest can hang; set it on the container's host",
+            file=sys.stderr,
+        )
