@@ -99,7 +99,7 @@ def test_slow_steps_count_as_progress() -> None:
             for number in range(20)
         )  # fmt: skip
         progress, began_s = Watchdog(LoopClock()), asyncio.get_running_loop().time()
-        store.role._servers._exports = progress.watch(store.role._exports)
+        store.role._exporter.servers._exports = progress.watch(store.role._exports)
         extents = tuple(spec(head=each.head) for each in servers)
 
         async def converge() -> None:

@@ -95,10 +95,7 @@ MUTANTS = (
         "epoch-local-stack-and-export",
         "an extent is exported while a local device stack uses it",
         _STORAGE,
-        (
-            "            if spec.id in in_use and not spec.in_pool:\n",
-            "            if spec.id not in devices and mapped:\n",
-        ),
+        ("if spec.id in in_use and not spec.in_pool:", "if False:"),
         f"{_ROLE}::test_locally_used_extent_is_not_exported",
     ),
     mutant(

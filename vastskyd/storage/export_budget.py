@@ -23,8 +23,8 @@ class ExportBudget:
         self._new, self._most, self._next_most = 0, self._next_most, _EXPORTS_FIRST
 
     def spend(self, *, is_new: bool) -> bool:
-        """Notes an added export, and returns whether the pass must end. Only a new export counts,
-        because a head needs no report to reconnect in an unchanged epoch."""
+        """Notes an attempt, and returns whether the pass must end. `is_new` says that it has added
+        an export in a new epoch; a head needs no report to reconnect in an unchanged one."""
         self._new += is_new
         adding_s = self._clock.monotonic_s() - self._began_s
         # The next pass repeats the steps before the exports, which may be slow.

@@ -1,8 +1,9 @@
 """Tracks the exports and export servers that keep failing, so that `status` names the cause."""
 
-from collections.abc import Collection, Iterator
-from contextlib import contextmanager
+from collections.abc import Collection
 from typing import Final
+
+import msgspec
 
 from vastskyd.model.errors import VastskyError
 from vastskyd.model.ids import ExtentId, NodeId
@@ -11,36 +12,47 @@ from vastskyd.ports.host import Clock
 # Shorter failures are normal, for example while an export server restarts.
 LASTING_S: Final = 30.0
 
-Subject = tuple[NodeId | None, ExtentId | None]
+Subject = tuple[NodeId, ExtentId | None]
 """A head and the extent of its export, or None for its export server."""
+
+
+class _Failure(msgspec.Struct, frozen=True):
+    """The start of a subject's first failed attempt, and the end and the error of its latest."""
+
+    since_s: float
+    ended_s: float
+    text: str
 
 
 class ExportFailures:
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._since_s: dict[Subject, float] = {}
-        self._lasting: dict[Subject, str] = {}
+        self._failures: dict[Subject, _Failure] = {}  # ordered by their latest attempts
 
     @property
     def problem(self) -> str:
-        """The latest error of a subject that has kept failing; empty if there is none."""
-        return next(reversed(self._lasting.values()), "")
+        """The latest error if attempts have kept failing; otherwise empty. All subjects count
+        together, because each waits long for its second attempt if many fail slowly."""
+        if not (failures := list(self._failures.values())):
+            return ""
+        lasted_s = failures[-1].ended_s - min(each.since_s for each in failures)
+        return failures[-1].text if lasted_s >= LASTING_S else ""
 
-    def keep(self, missing: Collection[Subject]) -> None:
-        """Forgets the subjects that exist now, or are no longer wanted."""
-        self._since_s = {each: at_s for each, at_s in self._since_s.items() if each in missing}
-        self._lasting = {each: text for each, text in self._lasting.items() if each in missing}
+    def turns(self) -> dict[Subject, int]:
+        """Numbers the failing subjects, beginning with the one that has waited longest."""
+        return {subject: turn for turn, subject in enumerate(self._failures)}
 
-    @contextmanager
-    def attempt(self, what: str, subject: Subject) -> Iterator[None]:
-        began_s = self._clock.monotonic_s()
-        try:
-            yield
-        except VastskyError as error:
-            self._lasting.pop(subject, None)
-            if self._clock.monotonic_s() - self._since_s.setdefault(subject, began_s) >= LASTING_S:
-                text = "; ".join(filter(None, (error.message, error.hint)))
-                self._lasting[subject] = f"{what}: {text}"
-            raise
-        self._since_s.pop(subject, None)
-        self._lasting.pop(subject, None)
+    def note(self, subject: Subject, what: str, error: VastskyError, began_s: float) -> None:
+        """Notes a failed attempt that has just ended."""
+        earlier = self._failures.pop(subject, None)
+        text = "; ".join(filter(None, (error.message, error.hint)))
+        self._failures[subject] = _Failure(
+            earlier.since_s if earlier else began_s, self._clock.monotonic_s(), f"{what}: {text}"
+        )
+
+    def forget(self, subject: Subject) -> None:
+        self._failures.pop(subject, None)
+
+    def keep(self, subjects: Collection[Subject]) -> None:
+        """Forgets all other subjects: they exist now, or are no longer attempted."""
+        self._failures = {each: kept for each, kept in self._failures.items() if each in subjects}

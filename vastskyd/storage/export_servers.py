@@ -1,4 +1,4 @@
-"""Starts and reconfigures a host's export servers."""
+"""Starts, reconfigures and stops a host's export servers."""
 
 import logging
 import math
@@ -38,6 +38,14 @@ class ExportServers:
         self.configured.pop(server.head, None)
         await self._exports.ensure_server(server)
         self.configured[server.head] = server
+
+    async def stop_stuck(self) -> None:
+        """Stops the servers that do not answer, or all if each of them answers now."""
+        servers = await self._exports.servers()
+        answering = {server.head for server in await self._exports.running()}
+        stuck = tuple(head for head in servers if head not in answering)
+        for head in stuck or servers:
+            await self._exports.stop_server(head)
 
     def next_standby(self, servers: Iterable[ExportServer]) -> ExportServer | None:
         before_s = self._clock.monotonic_s() - STANDBY_RETRY_S

@@ -3,7 +3,7 @@
 import asyncio
 import hashlib
 import logging
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from operator import attrgetter
 
@@ -29,7 +29,7 @@ from vastskyd.model.protocol.host_inventory import (
 from vastskyd.model.protocol.peer_requests import Progress, ReadSuperblocks, Superblocks
 from vastskyd.model.ranges import Range
 from vastskyd.model.state.desired_state import ExtentSpec, StorageDesiredState
-from vastskyd.model.state.reported_state import ExtentStatus, StorageReportedState
+from vastskyd.model.state.reported_state import EXPORTING_FAILS, ExtentStatus, StorageReportedState
 from vastskyd.ports.device_changes import DeviceChanges
 from vastskyd.ports.devicemapper import DmDevice, LinearTarget
 from vastskyd.ports.disks import Disks, Smart
@@ -41,9 +41,7 @@ from vastskyd.storage.database_age import DatabaseAge
 from vastskyd.storage.disk_ages import DiskAges
 from vastskyd.storage.disk_probes import DiskProbes
 from vastskyd.storage.enrolled_disks import EnrolledDisk, EnrolledDisks
-from vastskyd.storage.export_budget import ExportBudget
-from vastskyd.storage.export_failures import ExportFailures
-from vastskyd.storage.export_servers import ExportServers
+from vastskyd.storage.exporter import Exporter, MissingExport
 from vastskyd.storage.extent_metadata import with_specs
 from vastskyd.storage.extent_reads import ExtentReads
 from vastskyd.storage.extents import (
@@ -61,7 +59,6 @@ from vastskyd.storage.extents import (
 )
 from vastskyd.storage.inventory import superblocks, with_storage
 from vastskyd.storage.latency_monitor import LatencyMonitor
-from vastskyd.storage.observed import Observed
 from vastskyd.storage.progress import measure_progress
 from vastskyd.storage.smart_monitor import SmartMonitor
 from vastskyd.storage.unused_exports import UnusedExports
@@ -79,6 +76,12 @@ _SCAN_PAUSE_S = 0.5
 _SCAN_FAILED_S = 5.0
 # Clocks are rounded, so a short wait could otherwise become 0 and the loop would spin.
 _REST_MIN_S = 0.01
+
+
+class _Observed(msgspec.Struct, frozen=True):
+    exports: tuple[Export, ...]
+    servers: tuple[NodeId, ...]
+    devices: tuple[DmDevice, ...]
 
 
 class StorageRole:
@@ -117,7 +120,7 @@ class StorageRole:
         self._scanned_s = float("-inf")
         self._scan_due = True
         # The input of a pass that had nothing to change. Each scan of the disks resets it.
-        self._converged: tuple[StorageDesiredState, Observed] | None = None
+        self._converged: tuple[StorageDesiredState, _Observed] | None = None
         self._last_report = StorageReportedState()
         self._changes = DeviceChanges(kernel, clock)
         self._devices: dict[str, DmDevice] = {}
@@ -133,10 +136,8 @@ class StorageRole:
         # The disks that this pass leaves unchanged: they hang, or still have a stale export.
         self._blocked: set[DiskId] = set()
         self._removal_error = ""
-        self._failures = ExportFailures(clock)
-        self._budget = ExportBudget(clock)
         self._unused = UnusedExports(self._record)
-        self._servers = ExportServers(self._exports, self._clock)
+        self._exporter = Exporter(exports, self._unused, clock, changed)
 
     @property
     def problems(self) -> dict[str, str]:
@@ -144,7 +145,7 @@ class StorageRole:
             "disks cannot be listed": self._enrolled.scan_error,
             "disk metadata is full": self._enrolled.overflow,
             "volumes are not served by iSCSI": "; ".join(self._caches.refused.values()),
-            "exporting fails": self._failures.problem,
+            EXPORTING_FAILS: self._exporter.problem,
             "an export cannot be removed": self._removal_error,
             "swap can deadlock this host": self._swap_problem,
         }
@@ -269,7 +270,7 @@ class StorageRole:
             or any(disk.enrol for disk in desired.disks)
         )
 
-    async def _look(self) -> Observed:
+    async def _look(self) -> _Observed:
         """Observes the host. Stops export servers that do not answer, because they cannot be told
         to remove an export. `_export` starts them again."""
         try:
@@ -277,13 +278,13 @@ class StorageRole:
         except UnreachableError as error:
             log.error("an export server hangs: %s", error.message)
             self._converged = None
-            await self._stop_stuck_servers()
+            await self._exporter.servers.stop_stuck()
         return await self._observe()
 
-    async def _observe(self) -> Observed:
+    async def _observe(self) -> _Observed:
         exports, servers = await self._exports.exports(), await self._exports.servers()
         self._unused.note_seen(each for each in exports if each.extent in self._specs)
-        return Observed(exports, servers, await self._mapped())
+        return _Observed(exports, servers, await self._mapped())
 
     async def _mapped(self) -> tuple[DmDevice, ...]:
         """Returns all device-mapper devices, but reads only those that may have changed."""
@@ -307,7 +308,7 @@ class StorageRole:
         while True:
             head = await self._exports.ended()
             log.error("the export server for %s exited unexpectedly and is restarted", head)
-            self._servers.configured.pop(head, None)
+            self._exporter.servers.configured.pop(head, None)
             self._converged = None
             self._changed()
 
@@ -381,14 +382,9 @@ class StorageRole:
             raise NotFoundError(f"extent {extent} is not exported to {head} in epoch {epoch}")
         return await self._kernel.dm.find_bad_sectors(extent, effort_s)
 
-    async def _stop_stuck_servers(self) -> None:
-        servers = await self._exports.servers()
-        answering = {server.head for server in await self._exports.running()}
-        stuck = tuple(head for head in servers if head not in answering)
-        for head in stuck or servers:
-            await self._exports.stop_server(head)
-
-    async def _remove_stale_exports(self, desired: StorageDesiredState, observed: Observed) -> bool:
+    async def _remove_stale_exports(
+        self, desired: StorageDesiredState, observed: _Observed
+    ) -> bool:
         """Fences old heads: removes all exports that do not match the desired state. This precedes
         any write of an epoch and any new export. Returns whether there were any."""
         stale = [
@@ -423,52 +419,40 @@ class StorageRole:
         return disk not in self._blocked
 
     async def _export(
-        self, desired: StorageDesiredState, observed: Observed, pass_began_s: float
+        self, desired: StorageDesiredState, observed: _Observed, pass_began_s: float
     ) -> None:
         heads = {spec.head for spec in desired.extents}
-        outdated = self._servers.outdated(desired.servers, observed.servers)
-        for server in (needed := [each for each in outdated if each.head in heads]):
-            what = f"export server for {server.head}"
-            with self._retried(what), self._failures.attempt(what, (server.head, None)):
-                await self._servers.ensure(server)
+        outdated = self._exporter.servers.outdated(desired.servers, observed.servers)
+        needed = [server for server in outdated if server.head in heads]
+        await self._exporter.start_servers(needed)
         exports = await self._exports.exports() if needed else observed.exports
-        exported = {(export.head, export.extent) for export in exports}
-        missing = {(spec.head, spec.id) for spec in desired.extents} - exported
-        self._failures.keep({*missing, *((server.head, None) for server in needed)})
         mapped = await self._mapped()
-        devices = {device.name: device.device for device in mapped}
         in_use = local_legs(mapped)
         await self._caches.converge(desired.extents, in_use, self._blocked)
         self._swap_problem = swap_problem(desired.extents, self._enrolled.all().values())
-        self._budget.begin(pass_began_s)
-        added = False
-        for spec in sorted(desired.extents, key=attrgetter("volume")):  # like the other hosts
-            device = devices.get(dm_name(spec))
-            if spec.head is None or (spec.head, spec.id) in exported or device is None:
+        missing = list(self._missing_exports(desired, exports, mapped))
+        await self._exporter.add(missing, lambda spec: self._may_export(spec, in_use), pass_began_s)
+        await self._exporter.start_standby([each for each in outdated if each.head not in heads])
+        self._retry |= self._exporter.needs_retry
+
+    def _missing_exports(
+        self, desired: StorageDesiredState, exports: Iterable[Export], mapped: Iterable[DmDevice]
+    ) -> Iterator[MissingExport]:
+        exported = {(export.head, export.extent) for export in exports}
+        devices = {device.name: device.device for device in mapped}
+        for spec in desired.extents:
+            if spec.head is None or (spec.head, spec.id) in exported:
                 continue
-            if spec.id in in_use and not spec.in_pool:
-                continue  # this host's own head still uses it directly
-            if not spec.transport.flushes_writes and spec.disk in self._caches.refused:
-                continue
-            if not (spec.in_pool or self._is_fenced(spec)):
-                continue
-            if spec.transport is Transport.NBD and spec.head not in self._servers.configured:
-                self._retry = True
-                continue  # each failing attempt would delay the next start of its server
-            export, disk = wanted_export(spec, spec.head), self._enrolled.get(spec.disk)
-            what = f"export of {spec.id} to {spec.head}"
-            with self._retried(what), self._failures.attempt(what, (spec.head, spec.id)):
-                await self._exports.add(export, device, unaligned=is_unaligned(spec, disk))
-                self._unused.note_added(export)
-                added = True
-                if self._budget.spend(is_new=not self._unused.has_seen(spec)):
-                    self._changed()
-                    return
-        if standby := self._servers.next_standby(s for s in outdated if s.head not in heads):
-            if not added:  # otherwise a head waits for the report
-                await self._servers.ensure_standby(standby)
-            self._retry = True
-            self._changed()
+            if (device := devices.get(dm_name(spec))) is not None:
+                unaligned = is_unaligned(spec, self._enrolled.get(spec.disk))
+                yield MissingExport(wanted_export(spec, spec.head), spec, device, unaligned)
+
+    def _may_export(self, spec: ExtentSpec, in_use: Mapping[ExtentId, int]) -> bool:
+        if spec.id in in_use and not spec.in_pool:
+            return False  # this host's own head still uses it directly
+        if not spec.transport.flushes_writes and spec.disk in self._caches.refused:
+            return False
+        return spec.in_pool or self._is_fenced(spec)
 
     def _is_fenced(self, spec: ExtentSpec) -> bool:
         """Returns whether the extent is ready, and its disk has recorded its epoch."""
@@ -546,7 +530,7 @@ class StorageRole:
 
     # --- report -------------------------------------------------------------------------
 
-    def _report(self, desired: StorageDesiredState, observed: Observed) -> StorageReportedState:
+    def _report(self, desired: StorageDesiredState, observed: _Observed) -> StorageReportedState:
         served = {export.extent: export for export in observed.exports}
         mapped = {extent for each in observed.devices if (extent := parse_extent_uuid(each.uuid))}
         names = {device.name for device in observed.devices}

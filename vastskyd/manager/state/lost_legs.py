@@ -1,6 +1,6 @@
 """Says how to continue with a volume that cannot be assembled from its reachable legs."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 from vastskyd.manager.state.absences import is_expected_back
 from vastskyd.manager.state.cluster_state import ClusterState
@@ -17,6 +17,7 @@ from vastskyd.manager.state.leg_status import (
 )
 from vastskyd.manager.state.managers.former import old_manager_caution
 from vastskyd.manager.state.managers.pair import awaits_readmission
+from vastskyd.manager.state.node_status import volume_error
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState
 from vastskyd.model.cluster.parity import is_journal
@@ -28,7 +29,7 @@ from vastskyd.model.cluster.records import (
     Segment,
     Volume,
 )
-from vastskyd.model.errors import ConflictError
+from vastskyd.model.errors import ConflictError, UnreachableError, VastskyError
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.state.quorum import (
     recovery_candidates,
@@ -37,6 +38,7 @@ from vastskyd.model.state.quorum import (
     spare_legs,
 )
 from vastskyd.model.state.reported_state import (
+    EXPORTING_FAILS,
     ExtentCondition,
     LegCondition,
     VolumeCause,
@@ -177,6 +179,31 @@ def stale_leg_advice(context: PlanningContext, volume: Volume, note: str) -> str
         f"{note}. Restore the other legs, or accept the possible loss of the last writes:"
         f" `vastskyctl volume attach {volume.name} {on.head if on else 'HEAD'} --force`"
     )
+
+
+def assembly_error(
+    context: PlanningContext,
+    volume: Volume,
+    on: Attachment,
+    status: VolumeStatus | None,
+    message: str,
+) -> VastskyError:
+    """Returns the error of a volume that was not assembled in time. If legs are unreachable, its
+    hint quotes a host that fails to export, because that report ends with the attachment."""
+    error = volume_error(volume, on, status, message)
+    if isinstance(error, UnreachableError) and not (status and status.hint):
+        error.hint = next(_export_problems(context, volume), error.hint)
+    return error
+
+
+def _export_problems(context: PlanningContext, volume: Volume) -> Iterator[str]:
+    legs = (leg for segment in required_segments(volume) for leg in segment.legs)
+    nodes = {disk.node for leg in legs if (disk := context.records.disk_of(leg.extent))}
+    for node in sorted(nodes):
+        status = context.node_status[node]
+        for problem in status.report.problems if status.online and status.report else ():
+            if problem.startswith(EXPORTING_FAILS):
+                yield f"on {node}: {problem}"
 
 
 def assembly_message(context: PlanningContext, volume: Volume, status: VolumeStatus) -> str:

@@ -32,6 +32,8 @@ from vastskyd.model.state.use_state import UseStatus
 
 BAD_BLOCK_LOG = "bad-block-log"
 ALIGNMENT_CHECK = "alignment-check"
+EXPORTING_FAILS = "exporting fails"
+"""Begins the entry of a node's `problems` that says why it does not export an extent."""
 
 
 class DiskCondition(StrEnum):

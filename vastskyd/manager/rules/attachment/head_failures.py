@@ -10,8 +10,7 @@ from vastskyd.manager.state.clones import source_error
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.groups.heads import head_of, led_followers
 from vastskyd.manager.state.leg_status import assembly_progress, volume_status
-from vastskyd.manager.state.lost_legs import assembly_message, lost_legs_hint
-from vastskyd.manager.state.node_status import volume_error
+from vastskyd.manager.state.lost_legs import assembly_error, assembly_message, lost_legs_hint
 from vastskyd.manager.state.services import service_report
 from vastskyd.manager.state.support import unsupported
 from vastskyd.model.cluster.records import Attachment, AttachmentState, Role, Volume
@@ -126,7 +125,7 @@ def _assembly_failure(context: PlanningContext, volume: Volume, on: Attachment) 
     if is_silent and not volume.shared:
         return None
     is_common = lacks_legs or is_silent or code in (DamagedError.code, ConflictError.code)
-    error = volume_error(volume, on, status, why or "it was not assembled in time")
+    error = assembly_error(context, volume, on, status, why or "it was not assembled in time")
     return Failure(error, Vacancy.UNUSABLE if is_common else Vacancy.FAILED)
 
 

@@ -40,12 +40,12 @@ from vastskyd.manager.state.leg_status import (
     volume_status,
 )
 from vastskyd.manager.state.lost_legs import (
+    assembly_error,
     assembly_message,
     has_returning_disk,
     lost_legs_hint,
     stale_leg_advice,
 )
-from vastskyd.manager.state.node_status import volume_error
 from vastskyd.manager.state.support import unsupported
 from vastskyd.manager.state.uses import has_devices
 from vastskyd.model.cluster.events import Severity
@@ -363,7 +363,7 @@ def _fail_late_attach(
         if not _has_waited_too_long(context, job, attachment, status):
             continue
         message = f"volume {volume.name} was not attached: {why}"
-        error = volume_error(volume, attachment, status, message)
+        error = assembly_error(context, volume, attachment, status, message)
         if isinstance(error, ConflictError):
             error.hint = error.hint or lost_legs_hint(context, volume, attachment)
         context.fail_job(job, from_code(cause.code, message, cause.hint) if cause else error)
@@ -435,7 +435,8 @@ def _follower_error(
         return BusyError(f"{prefix}: {why}", hint=follower_hint(context, volume))
     why = missing_quorum(context, follower, own) if own.state is AttachmentState.FENCING else ""
     why = why or _assembly_obstacle(context, follower, status)
-    error = volume_error(follower, own, status, f"{prefix}: volume {follower.name}: {why}")
+    message = f"{prefix}: volume {follower.name}: {why}"
+    error = assembly_error(context, follower, own, status, message)
     error.hint = lost_legs_hint(context, follower, own) or error.hint
     return error
 
@@ -462,7 +463,7 @@ def _attached(context: PlanningContext, volume: Volume, attachment: Attachment) 
         elif _has_waited_too_long(context, job, attachment, status):
             why = _assembly_obstacle(context, volume, status)
             message = f"volume {volume.name} is not available on {attachment.head}: {why}"
-            context.fail_job(job, volume_error(volume, attachment, status, message))
+            context.fail_job(job, assembly_error(context, volume, attachment, status, message))
 
 
 _ATTACHMENT_RULES: dict[AttachmentState, Callable[[PlanningContext, Volume, Attachment], None]] = {
