@@ -119,7 +119,7 @@ async def test_many_slow_failures_are_reported_as_early_as_one(cluster, monkeypa
 
 
 @simulated(lambda: converged(1, 3, disks=1))
-async def test_slow_failures_delay_neither_fences_nor_other_exports(cluster, monkeypatch):
+async def test_slow_failures_delay_no_fence_and_retries_delay_no_export(cluster, monkeypatch):
     await attach_many(cluster, 12)
     await cluster.create("other", 8 * MIB, 3)
     await cluster.attach("other", "n2")
@@ -142,9 +142,20 @@ async def test_each_failing_export_is_attempted_again(cluster, monkeypatch):
     attempted = []
     deny_slowly(monkeypatch, lambda host, export: host == "n3" and not attempted.append(export))
     cluster.world.hosts["n3"].kill_export_server("n1")
-    await cluster.until("8 attempts", 10 * OPEN_TIMEOUT_S, lambda: len(attempted) == 8)
+    await cluster.until("8 attempts", 20 * OPEN_TIMEOUT_S, lambda: len(attempted) == 8)
     extents = [each.extent for each in attempted]
     assert len(set(extents[:4])) == len(set(extents[4:])) == 4
+    monkeypatch.undo()
+
+
+@simulated(lambda: converged(1, 3, disks=1))
+async def test_the_role_rests_between_slow_failures(cluster, monkeypatch):
+    await attach_many(cluster, 1)
+    began_s, loop = [], asyncio.get_running_loop()
+    deny_slowly(monkeypatch, lambda host, _: host == "n3" and not began_s.append(loop.time()))
+    cluster.world.hosts["n3"].kill_export_server("n1")
+    await cluster.until("8 attempts", 20 * OPEN_TIMEOUT_S, lambda: len(began_s) == 8)
+    assert began_s[-1] - began_s[0] > 7 * OPEN_TIMEOUT_S + 1
     monkeypatch.undo()
 
 
@@ -185,6 +196,7 @@ async def test_a_failed_attach_names_the_cause(cluster, monkeypatch, segments):
     job = await cluster.start_job(requests.AttachVolume(volume="v", head="h1"))
     await cluster.until("it has failed", 200, lambda: cluster.state().jobs[job.id].hint)
     hint = cluster.state().jobs[job.id].hint
-    assert hint.startswith("on s1: exporting fails: export of extent ")
+    assert hint.startswith("`vastskyctl volume show v` shows")
+    assert 's1, which has one of its legs, reported "exporting fails: export of extent ' in hint
     assert "add is denied; see udev" in hint
     monkeypatch.undo()

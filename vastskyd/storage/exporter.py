@@ -48,7 +48,7 @@ class Exporter:
         self._budget = ExportBudget(clock)
         self._failures = ExportFailures(clock)
         self._needed: list[Subject] = []
-        self._has_added = False
+        self._is_awaited = False  # a head waits for this pass's report, or for a first attempt
 
     @property
     def problem(self) -> str:
@@ -56,7 +56,7 @@ class Exporter:
 
     async def start_servers(self, servers: Sequence[ExportServer]) -> None:
         """Starts or reconfigures the servers that exports need."""
-        self.needs_retry = self._has_added = False
+        self.needs_retry = self._is_awaited = False
         self._needed = [(server.head, None) for server in servers]
         for server in servers:
             with self._attempt(f"export server for {server.head}", (server.head, None)):
@@ -75,7 +75,7 @@ class Exporter:
         # All hosts take the volumes in the same order. A failing export must not starve the others.
         turns = self._failures.turns()
         allowed.sort(key=lambda each: (turns.get(each.subject, -1), each.spec.volume))
-        for each in allowed:
+        for position, each in enumerate(allowed, 1):
             export = each.export
             if not may_export(each.spec):
                 continue  # its disk has changed during an earlier export
@@ -84,13 +84,15 @@ class Exporter:
                 continue  # each failing attempt would delay the next start of its server
             is_added = await self._add(each)
             if self._budget.spend(is_new=is_added and not self._unused.has_seen(each.spec)):
-                self._changed()
+                self._is_awaited |= any(left.subject not in turns for left in allowed[position:])
+                if self._is_awaited:
+                    self._changed()
                 return
 
     async def start_standby(self, servers: Sequence[ExportServer]) -> None:
         """Starts one of the servers for standby heads."""
         if standby := self.servers.next_standby(servers):
-            if not self._has_added:  # otherwise a head waits for the report
+            if not self._is_awaited:
                 await self.servers.ensure_standby(standby)
             self.needs_retry = True
             self._changed()
@@ -100,7 +102,7 @@ class Exporter:
         with self._attempt(f"export of extent {export.extent} to {export.head}", missing.subject):
             await self._exports.add(export, missing.device, unaligned=missing.is_unaligned)
             self._unused.note_added(export)
-            is_added = self._has_added = True
+            is_added = self._is_awaited = True
         return is_added
 
     @contextmanager

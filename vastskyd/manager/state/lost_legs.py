@@ -189,10 +189,11 @@ def assembly_error(
     message: str,
 ) -> VastskyError:
     """Returns the error of a volume that was not assembled in time. If legs are unreachable, its
-    hint quotes a host that fails to export, because that report ends with the attachment."""
+    hint also quotes a host that fails to export, because that report ends with the attachment."""
     error = volume_error(volume, on, status, message)
-    if isinstance(error, UnreachableError) and not (status and status.hint):
-        error.hint = next(_export_problems(context, volume), error.hint)
+    if isinstance(error, UnreachableError):
+        problem = next(_export_problems(context, volume), "")
+        error.hint = "; ".join(filter(None, (error.hint, problem)))
     return error
 
 
@@ -203,7 +204,7 @@ def _export_problems(context: PlanningContext, volume: Volume) -> Iterator[str]:
         status = context.node_status[node]
         for problem in status.report.problems if status.online and status.report else ():
             if problem.startswith(EXPORTING_FAILS):
-                yield f"on {node}: {problem}"
+                yield f'{node}, which has one of its legs, reported "{problem}"'
 
 
 def assembly_message(context: PlanningContext, volume: Volume, status: VolumeStatus) -> str:
