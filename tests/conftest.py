@@ -32,7 +32,8 @@ SHARED_PROCESSES = ("shared_bus", "window")  # fixtures whose processes outlive 
 pytest.register_assert_rewrite(*fixture_modules())
 notices.SYSLOG = os.devnull  # keeps warnings out of this machine's journal
 
-# The same examples in every run. `--hypothesis-profile thorough` draws more, and new ones.
+# The seed is fixed, but Hypothesis also draws literals from the modules that a worker has imported,
+# so examples can vary. Check each new property with `--hypothesis-profile thorough`.
 settings.register_profile(
     "house",
     deadline=None,

@@ -1,6 +1,7 @@
 """Tests the conversion of records to D-Bus values and back."""
 
 import typing
+from collections.abc import Mapping
 
 import pytest
 from dbus_next.signature import Variant
@@ -190,6 +191,8 @@ def _values(hint: typing.Any, name: str) -> st.SearchStrategy[typing.Any]:
     if typing.get_origin(hint) is tuple:
         inner = typing.get_args(hint)[0]
         return st.lists(_values(inner, name), max_size=3).map(tuple)
+    if typing.get_origin(hint) is Mapping:
+        return st.dictionaries(letters, letters, max_size=3)  # msgspec encodes no other mapping
     if isinstance(hint, type) and issubclass(hint, Record):
         hints = typing.get_type_hints(hint)
         return st.builds(hint, **{key: _values(hints[key], key) for key in hint.__struct_fields__})
