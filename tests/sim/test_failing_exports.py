@@ -6,6 +6,7 @@ import msgspec
 import pytest
 
 from tests.sim.cluster import APART, POLICY, SimCluster
+from tests.sim.fixtures.services import serve
 from tests.sim.shapes import converged, simulated
 from vastskyd.manager.state.policy import Policy
 from vastskyd.model.api import requests
@@ -156,6 +157,21 @@ async def test_the_role_rests_between_slow_failures(cluster, monkeypatch):
     cluster.world.hosts["n3"].kill_export_server("n1")
     await cluster.until("8 attempts", 20 * OPEN_TIMEOUT_S, lambda: len(began_s) == 8)
     assert began_s[-1] - began_s[0] > 7 * OPEN_TIMEOUT_S + 1
+    monkeypatch.undo()
+
+
+@simulated(lambda: converged(1, 3, disks=1))
+async def test_a_standby_server_starts_after_each_first_attempt(cluster, monkeypatch):
+    await attach_many(cluster, 5)
+    await cluster.do(CREATE)
+    await cluster.do(ATTACH)
+    await serve(cluster)
+    host, attempted = cluster.world.hosts["n3"], set()
+    deny_slowly(monkeypatch, lambda name, each: name == "n3" and not attempted.add(each.extent))
+    host.kill_export_server("n1")
+    await cluster.ask(requests.SetStandby(volume="v", heads=("n2",)))
+    await cluster.until("it has started", 8 * OPEN_TIMEOUT_S, lambda: "n2" in host.servers)
+    assert len(attempted) == 6
     monkeypatch.undo()
 
 
