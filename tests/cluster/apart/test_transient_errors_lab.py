@@ -204,7 +204,7 @@ def test_writes_to_full_disks_leave_their_blocks_usable(cluster, volume):
 @pytest.mark.qemu
 def test_read_errors_that_fill_the_log_lose_nothing(cluster, volume):
     """A log holds 128 MiB. An emulated host takes much longer than 3 s to fill it."""
-    head, mib = cluster[FIRST], 144
+    head, mib = cluster[FIRST], 160
     for name in ("d2", "d3"):
         head.plug_disk(Disk(name, 192 * MIB))
     enrol(head, "d2", "d3")
@@ -212,16 +212,21 @@ def test_read_errors_that_fill_the_log_lose_nothing(cluster, volume):
     create(cluster, volume, f"{mib}M --class large")
     blocks(cluster, volume, "write", mib)
     md = head.run("dirname /sys/block/md*/md/dev-*").stdout.split()[0]
-    head.run(f"echo 4096 >{md}/sync_max")
-    head.unplug_disk("d3")
-    head.run(f"until grep -q '^4096 /' {md}/sync_completed; do sleep 0.5; done", 90)
-    head.fail_sectors("d2")
+    # A low sync_max would not pause the rebuild, because vastskyd raises it.
+    head.slow_disk("d2", MIB)
     try:
-        ended = "dmesg | grep -qE 'recovery? (interrupted|done)'"
-        head.run(f"dmesg -C; echo max >{md}/sync_max; until {ended}; do sleep 1; done", 300)
+        head.unplug_disk("d3")
+        head.run(f"until grep -qE '^[1-9][0-9]* /' {md}/sync_completed; do sleep 0.5; done", 120)
+        head.run("dmesg -C")
+        head.fail_sectors("d2")
+        head.slow_disk("d2", 0)
+        ended = "dmesg | grep -E 'recovery? (interrupted|done)'"
+        outcome = head.run(f"until {ended}; do sleep 1; done", 300).stdout
         show(head, f"wc -l {md}/dev-*/bad_blocks; grep . {md}/array_state {md}/dev-*/state")
     finally:
+        head.slow_disk("d2", 0)
         head.heal_sectors("d2")
+    assert "interrupted" in outcome, "md has logged every error, or has met none"
     await_recovery(cluster, volume, 120)
     assert blocks(cluster, volume, mib=mib) == []
     blocks(cluster, volume, "write")
