@@ -226,8 +226,10 @@ def test_read_errors_that_fill_the_log_lose_nothing(cluster, volume):
     finally:
         head.slow_disk("d2", 0)
         head.heal_sectors("d2")
-    assert "interrupted" in outcome, "md has logged every error, or has met none"
-    await_recovery(cluster, volume, 120)
+    assert "interrupted" in outcome, "the errors have not filled the log"
+    # While md handles the errors, the guest's reads are slow, which delays the recovery by 200 s.
+    # An emulated host then rewrites about 0.4 MiB/s.
+    await_recovery(cluster, volume, 400)
     assert blocks(cluster, volume, mib=mib) == []
     blocks(cluster, volume, "write")
     scrub(cluster, volume)
