@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from tests.sim.cluster import APART, POLICY, SimCluster
-from tests.sim.fixtures.services import serve
+from tests.sim.fixtures.services import serve_on_n1
 from tests.sim.shapes import converged, simulated
 from vastskyd.manager.state.policy import Policy
 from vastskyd.model.api import requests
@@ -161,11 +161,9 @@ async def test_the_role_rests_between_slow_failures(cluster, monkeypatch):
 
 
 @simulated(lambda: converged(1, 3, disks=1))
-async def test_a_standby_server_starts_after_each_first_attempt(cluster, monkeypatch):
+async def test_a_standby_server_waits_until_every_export_was_attempted(cluster, monkeypatch):
     await attach_many(cluster, 5)
-    await cluster.do(CREATE)
-    await cluster.do(ATTACH)
-    await serve(cluster)
+    await serve_on_n1(cluster)
     host, attempted = cluster.world.hosts["n3"], set()
     deny_slowly(monkeypatch, lambda name, each: name == "n3" and not attempted.add(each.extent))
     host.kill_export_server("n1")

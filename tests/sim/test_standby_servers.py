@@ -5,14 +5,13 @@ import asyncio
 import pytest
 
 from tests.sim.cluster import TOGETHER, SimCluster
-from tests.sim.fixtures.services import serve
+from tests.sim.fixtures.services import serve_on_n1
 from tests.sim.shapes import simulated
 from tests.sim.shares import new_share, served
 from vastskyd.manager.derived import desired_state_builder, standby_servers
 from vastskyd.model.api import requests
 from vastskyd.model.errors import DeviceError
 from vastskyd.model.ids import ANY_HEAD
-from vastskyd.model.units import MIB
 from vastskyd.storage.export_servers import STANDBY_RETRY_S, ExportServers
 
 
@@ -29,12 +28,6 @@ async def servers(cluster):
 
 async def heads(cluster):
     return {head for _, head in await servers(cluster)}
-
-
-async def serve_on_n1(cluster):
-    await cluster.do(requests.CreateVolume(name="v", size_bytes=8 * MIB, copies=3))
-    await cluster.do(requests.AttachVolume(volume="v", head="n1"))
-    await serve(cluster)
 
 
 @simulated(lambda: SimCluster(1, TOGETHER))
