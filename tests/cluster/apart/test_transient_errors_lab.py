@@ -202,9 +202,10 @@ def test_writes_to_full_disks_leave_their_blocks_usable(cluster, volume):
 
 
 @pytest.mark.qemu
-def test_read_errors_that_fill_the_log_lose_nothing(cluster, volume):
-    """A log holds 128 MiB. An emulated host takes much longer than 3 s to fill it."""
-    head, mib = cluster[FIRST], 160
+def test_read_errors_that_interrupt_a_rebuild_lose_nothing(cluster, volume):
+    """vastskyd interrupts a rebuild whose log approaches the one page that sysfs shows, at about
+    70 MiB of errors. The volume is smaller than the 128 MiB at which md itself would do so."""
+    head, mib = cluster[FIRST], 120
     for name in ("d2", "d3"):
         head.plug_disk(Disk(name, 192 * MIB))
     enrol(head, "d2", "d3")
@@ -226,9 +227,9 @@ def test_read_errors_that_fill_the_log_lose_nothing(cluster, volume):
     finally:
         head.slow_disk("d2", 0)
         head.heal_sectors("d2")
-    assert "interrupted" in outcome, "the errors have not filled the log"
-    # While md handles the errors, the guest's reads are slow, which delays the recovery by 200 s.
-    # An emulated host then rewrites about 0.4 MiB/s.
+    assert "interrupted" in outcome, "the rebuild has completed despite the errors"
+    # The limit allows for one backoff after slow reads, at least 200 s, and for an emulated host
+    # that rewrites 0.4 MiB/s.
     await_recovery(cluster, volume, 400)
     assert blocks(cluster, volume, mib=mib) == []
     blocks(cluster, volume, "write")
