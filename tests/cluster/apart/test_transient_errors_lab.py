@@ -202,10 +202,10 @@ def test_writes_to_full_disks_leave_their_blocks_usable(cluster, volume):
 
 
 @pytest.mark.qemu
-def test_read_errors_that_interrupt_a_rebuild_lose_nothing(cluster, volume):
-    """vastskyd interrupts a rebuild whose log approaches the one page that sysfs shows, at about
-    70 MiB of errors. The volume is smaller than the 128 MiB at which md itself would do so."""
-    head, mib = cluster[FIRST], 120
+def test_read_errors_that_fill_the_log_lose_nothing(cluster, volume):
+    """A log holds at most 128 MiB. On an emulated host, vastskyd would interrupt the rebuild before
+    md has filled the log, so it is stopped during the errors."""
+    head, mib = cluster[FIRST], 160
     for name in ("d2", "d3"):
         head.plug_disk(Disk(name, 192 * MIB))
     enrol(head, "d2", "d3")
@@ -218,7 +218,7 @@ def test_read_errors_that_interrupt_a_rebuild_lose_nothing(cluster, volume):
     try:
         head.unplug_disk("d3")
         head.run(f"until grep -qE '^[1-9][0-9]* /' {md}/sync_completed; do sleep 0.5; done", 120)
-        head.run("dmesg -C")
+        head.run("systemctl stop vastskyd && dmesg -C", 60)
         head.fail_sectors("d2")
         head.slow_disk("d2", 0)
         ended = "dmesg | grep -E 'recovery? (interrupted|done)'"
@@ -227,7 +227,8 @@ def test_read_errors_that_interrupt_a_rebuild_lose_nothing(cluster, volume):
     finally:
         head.slow_disk("d2", 0)
         head.heal_sectors("d2")
-    assert "interrupted" in outcome, "the rebuild has completed despite the errors"
+        head.run("systemctl start vastskyd", 120)
+    assert "interrupted" in outcome, "the errors have not filled the log"
     # The limit allows for one backoff after slow reads, at least 200 s, and for an emulated host
     # that rewrites 0.4 MiB/s.
     await_recovery(cluster, volume, 400)
