@@ -204,7 +204,7 @@ def test_writes_to_full_disks_leave_their_blocks_usable(cluster, volume):
 @pytest.mark.qemu
 def test_read_errors_that_fill_the_log_lose_nothing(cluster, volume):
     """A log holds at most 128 MiB. On an emulated host, vastskyd would interrupt the rebuild before
-    md has filled the log, so it is stopped during the errors."""
+    md has filled the log, so the test stops vastskyd during the errors."""
     head, mib = cluster[FIRST], 160
     for name in ("d2", "d3"):
         head.plug_disk(Disk(name, 192 * MIB))
@@ -223,14 +223,15 @@ def test_read_errors_that_fill_the_log_lose_nothing(cluster, volume):
         head.slow_disk("d2", 0)
         ended = "dmesg | grep -E 'recovery? (interrupted|done)'"
         outcome = head.run(f"until {ended}; do sleep 1; done", 300).stdout
+        entries = head.run(f"sort -u {md}/dev-*/bad_blocks").stdout.splitlines()
         show(head, f"wc -l {md}/dev-*/bad_blocks; grep . {md}/array_state {md}/dev-*/state")
     finally:
         head.slow_disk("d2", 0)
         head.heal_sectors("d2")
         head.run("systemctl start vastskyd", 120)
     assert "interrupted" in outcome, "the errors have not filled the log"
-    # The limit allows for one backoff after slow reads, at least 200 s, and for an emulated host
-    # that rewrites 0.4 MiB/s.
+    assert len(entries) > 300, "md has stopped early"  # sysfs shows about 400 of the 512 entries
+    # Slow reads can delay the recovery by a backoff of 200 s, and an emulated host rewrites slowly.
     await_recovery(cluster, volume, 400)
     assert blocks(cluster, volume, mib=mib) == []
     blocks(cluster, volume, "write")
