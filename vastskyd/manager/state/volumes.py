@@ -19,7 +19,7 @@ def new_volume(context: PlanningContext, settings: dict[str, Any], **fields: Any
     """Returns a volume without segments. The `settings` of its request, source or backup override
     the cluster's defaults, and `fields` override both."""
     cluster = context.records.the_cluster()
-    defaults = {
+    defaults: dict[str, Any] = {
         "state": VolumeState.CREATING,
         "transport": cluster.transport,
         "cache": cluster.cache,

@@ -186,7 +186,9 @@ def _changed_networks(
 def _networks(wanted: tuple[NfsAccess, ...]) -> tuple[NfsNetwork, ...]:
     check_network_count(len(wanted))
     return _in_order(
-        NfsNetwork(**msgspec.structs.asdict(each) | {"network": nfs_network(each.network)})
+        msgspec.structs.replace(
+            NfsNetwork(**msgspec.structs.asdict(each)), network=nfs_network(each.network)
+        )
         for each in wanted
     )
 
