@@ -205,7 +205,7 @@ def test_other_file_systems_are_left_alone(site, tmp_path_factory):
             {IMAGE.format("other", "middle")}""")
         paths = (TOP, "/mnt/other/file", "/mnt/middle/file", "/mnt/volume/work/file")
         others = [site.start(WRITE, path) for path in paths]
-        others.append(site.start("os.memfd_create('kept'); serve()", ""))
+        others.append(site.start("assert libc.memfd_create(b'kept', 0) >= 0; serve()", ""))
         assert site.fence() == "killed 0"
         assert [ask(each) for each in others] == ["alive"] * len(others)
         assert ask(others[0], "os.fsync(fd)") == "None"

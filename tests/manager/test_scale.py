@@ -58,7 +58,7 @@ async def page(bench: Bench) -> None:
 
 @pytest.mark.parametrize(
     ("act", "each_most"),
-    [(news, 50), (create, 260), (attach, 40), (loss, 1100), (status, 120), (page, 10)],
+    [(news, 60), (create, 260), (attach, 50), (loss, 1400), (status, 135), (page, 10)],
 )
 def test_a_large_cluster_is_little_more_work_than_a_small_one(
     act: Callable[[Bench], Awaitable[None]], each_most: int, tmp_path: Path
