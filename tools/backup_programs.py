@@ -1,21 +1,19 @@
-"""Provides Debian 13's restic and its servers to the backup tests and benchmark.
+"""Provides Debian 13's restic, its servers, and pyfuse3 to the backup tests and benchmark.
 
-They are unpacked, not installed: Debian 12's restic is too old, and the server packages would start
-services on this machine.
+The programs are unpacked, not installed: Debian 12's restic is too old, and the server packages
+would start services on this machine.
 """
 
 import os
 import shutil
+import sys
 from pathlib import Path
 
 from tools.lab.emulator import MIRROR, SUITE
 from tools.lab.host import BUILD_LIMIT_S, build_once, digest, run_host
 
 PACKAGES = "base-files,dash,openssh-server,restic,restic-rest-server"
-DEBIAN_MODULES = Path("/usr/lib/python3/dist-packages")
-# pyfuse3 has no wheels, so the virtual environment borrows Debian's, with what it imports.
-BORROWED = ("pyfuse3*", "_pyfuse3.py", "trio", "outcome", "sniffio", "async_generator")
-BORROWED += ("exceptiongroup", "sortedcontainers", "attr", "attrs", "idna")
+CONSTRAINTS = Path(__file__).resolve().parents[1] / "packaging/constraints.txt"
 
 
 def unpacked() -> Path:
@@ -31,13 +29,25 @@ def _unpack(work: Path) -> None:
         shutil.rmtree(work / "tree" / name, ignore_errors=True)
 
 
+def compiled_pyfuse3() -> Path:
+    """Returns a directory with pyfuse3 and what it imports. It has no wheels, and Debian's build
+    suits only Debian's Python."""
+    key = digest(sys.version, CONSTRAINTS.read_text())
+    text = "compiling pyfuse3 (about 30 s, once)"
+    return build_once("pyfuse3", key, text, _compile_pyfuse3) / "modules"
+
+
+def _compile_pyfuse3(work: Path) -> None:
+    argv = [sys.executable, "-m", "pip", "install", "--no-input", f"--constraint={CONSTRAINTS}"]
+    run_host([*argv, f"--target={work / 'modules'}", "pyfuse3"], timeout_s=BUILD_LIMIT_S)
+
+
 def environment(directory: Path) -> dict[str, str]:
     """Links restic and pyfuse3 into an empty directory, and returns the variables that make the
     engine and its subprocesses find them."""
     (directory / "restic").symlink_to(unpacked() / "usr/bin/restic")
-    for pattern in BORROWED:
-        for module in DEBIAN_MODULES.glob(pattern):
-            (directory / module.name).symlink_to(module)
+    for module in compiled_pyfuse3().iterdir():
+        (directory / module.name).symlink_to(module)
     return {
         name: os.pathsep.join(filter(None, (str(directory), os.environ.get(name))))
         for name in ("PATH", "PYTHONPATH")

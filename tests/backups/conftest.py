@@ -14,9 +14,9 @@ from tools import backup_programs
 def program_environment(tmp_path_factory):
     require_capability(CAP_SYS_ADMIN, "mount FUSE file systems")
     require_program("mmdebstrap", "mmdebstrap")
-    check_packages("python3-pyfuse3")
-    if not any(backup_programs.DEBIAN_MODULES.glob("pyfuse3*")):
-        pytest.skip("pyfuse3 is missing: apt install python3-pyfuse3")
+    check_packages("libfuse3-dev")
+    if not Path("/usr/include/fuse3").is_dir():
+        pytest.skip("the headers for pyfuse3 are missing: apt install libfuse3-dev")
     return backup_programs.environment(tmp_path_factory.mktemp("programs"))
 
 

@@ -1,5 +1,6 @@
 """./run and the Vagrantfile agree with the packages and the programs that they start."""
 
+import os
 import re
 import runpy
 import shutil
@@ -53,6 +54,26 @@ def test_run_gives_the_test_hosts_the_required_packages():
 def test_try_asks_for_all_missing_packages_at_once():
     output = call_run('PATH=/none; find_python() { false; }; need() { echo "$@"; exit; }; cmd_try')
     assert output.split() == ["python3-venv", "dbus-daemon"]
+
+
+def test_python_of_the_version_file_is_preferred(tmp_path):
+    """It is reached through a link, as with pyenv."""
+    version = (ROOT / ".python-version").read_text().strip()
+    (tmp_path / f"python{version}").symlink_to(sys.executable)
+    output = call_run(f"unset VASTSKY_PYTHON; PATH={tmp_path}; find_python")
+    assert output.strip() == os.path.realpath(sys.executable)
+    assert f"Python {version} if" in call_run("usage")
+
+
+def test_unusable_choice_of_python_is_refused():
+    output = call_run("VASTSKY_PYTHON=/none; (ensure_python) 2>&1 || echo failed")
+    assert "VASTSKY_PYTHON must name" in output
+    assert output.endswith("failed\n")
+
+
+def test_another_python_outdates_the_environment():
+    assert call_run("VASTSKY_PYTHON=a venv_inputs") != call_run("VASTSKY_PYTHON=b venv_inputs")
+    assert call_run("PYTHON=/bin/sh; venv_has_chosen_python || echo outdated") == "outdated\n"
 
 
 @pytest.mark.parametrize(
