@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import sysconfig
 from pathlib import Path
 
 import pytest
@@ -41,3 +42,17 @@ def require_capability(number: int, purpose: str) -> None:
     effective = Path("/proc/self/status").read_text().partition("CapEff:")[2].split()[0]
     if not int(effective, 16) >> number & 1:
         pytest.skip(f"needs a privileged container to {purpose}")
+
+
+def require_backup_programs() -> None:
+    """Checks what tools/backup_programs.py needs to provide restic and pyfuse3."""
+    require_capability(CAP_SYS_ADMIN, "mount FUSE file systems")
+    for program in ("mmdebstrap", "gcc", "pkgconf"):
+        require_program(program, program)
+    for package, header in (
+        ("libfuse3-dev", Path("/usr/include/fuse3/fuse.h")),
+        ("python3-dev", Path(sysconfig.get_path("include"), "Python.h")),
+    ):
+        check_packages(package)
+        if not header.exists():
+            pytest.skip(f"{header} is missing: apt install {package}")

@@ -42,12 +42,17 @@ def _compile_pyfuse3(work: Path) -> None:
     run_host([*argv, f"--target={work / 'modules'}", "pyfuse3"], timeout_s=BUILD_LIMIT_S)
 
 
-def environment(directory: Path) -> dict[str, str]:
-    """Links restic and pyfuse3 into an empty directory, and returns the variables that make the
-    engine and its subprocesses find them."""
+def link_into(directory: Path) -> None:
+    """Links restic and pyfuse3 into an empty directory."""
     (directory / "restic").symlink_to(unpacked() / "usr/bin/restic")
     for module in compiled_pyfuse3().iterdir():
         (directory / module.name).symlink_to(module)
+
+
+def environment(directory: Path) -> dict[str, str]:
+    """Fills an empty directory, and returns the variables that make the engine and its
+    subprocesses find restic and pyfuse3 there."""
+    link_into(directory)
     return {
         name: os.pathsep.join(filter(None, (str(directory), os.environ.get(name))))
         for name in ("PATH", "PYTHONPATH")

@@ -5,18 +5,13 @@ from pathlib import Path
 import pytest
 
 from tests.backups.volume import Volume, cheapen_key, children, restic
-from tests.requirements import CAP_SYS_ADMIN, require_capability, require_program
-from tests.stages import check_packages
+from tests.requirements import require_backup_programs
 from tools import backup_programs
 
 
 @pytest.fixture(scope="session")
 def program_environment(tmp_path_factory):
-    require_capability(CAP_SYS_ADMIN, "mount FUSE file systems")
-    require_program("mmdebstrap", "mmdebstrap")
-    check_packages("libfuse3-dev")
-    if not Path("/usr/include/fuse3").is_dir():
-        pytest.skip("the headers for pyfuse3 are missing: apt install libfuse3-dev")
+    require_backup_programs()
     return backup_programs.environment(tmp_path_factory.mktemp("programs"))
 
 

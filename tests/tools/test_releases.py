@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.objects.postgres import find_programs
-from tests.requirements import CAP_SYS_ADMIN, require_capability
+from tests.requirements import require_backup_programs
 from tests.samples import SAMPLES, require_history, since
 from tools.releases import history
 from tools.releases.__main__ import main
@@ -38,7 +38,7 @@ def test_generated_samples_match_the_stored_ones(
     require_history(version)
     if history.RELEASES[version].level > 1:
         find_programs()
-        require_capability(CAP_SYS_ADMIN, "mount FUSE file systems")
+        require_backup_programs()
     output, stored = tmp_path / "samples", SAMPLES / version
     monkeypatch.setattr(sys, "argv", ["releases", "samples", version, "--output", str(output)])
     main()

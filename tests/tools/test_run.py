@@ -57,12 +57,17 @@ def test_try_asks_for_all_missing_packages_at_once():
 
 
 def test_python_of_the_version_file_is_preferred(tmp_path):
-    """It is reached through a link, as with pyenv."""
     version = (ROOT / ".python-version").read_text().strip()
-    (tmp_path / f"python{version}").symlink_to(sys.executable)
-    output = call_run(f"unset VASTSKY_PYTHON; PATH={tmp_path}; find_python")
-    assert output.strip() == os.path.realpath(sys.executable)
+    (tmp_path / f"python{version}").write_text("#!/bin/sh\necho preferred")
+    (tmp_path / f"python{version}").chmod(0o755)
+    assert call_run(f"unset VASTSKY_PYTHON; PATH={tmp_path}; find_python") == "preferred\n"
     assert f"Python {version} if" in call_run("usage")
+
+
+def test_link_to_the_chosen_python_is_resolved(tmp_path):
+    (tmp_path / "python").symlink_to(sys.executable)
+    output = call_run(f"VASTSKY_PYTHON={tmp_path}/python find_python")
+    assert output.strip() == os.path.realpath(sys.executable)
 
 
 def test_unusable_choice_of_python_is_refused():
@@ -71,9 +76,13 @@ def test_unusable_choice_of_python_is_refused():
     assert output.endswith("failed\n")
 
 
-def test_another_python_outdates_the_environment():
+def test_another_python_outdates_the_environment(tmp_path):
     assert call_run("VASTSKY_PYTHON=a venv_inputs") != call_run("VASTSKY_PYTHON=b venv_inputs")
-    assert call_run("PYTHON=/bin/sh; venv_has_chosen_python || echo outdated") == "outdated\n"
+    (tmp_path / ".venv/bin").mkdir(parents=True)
+    (tmp_path / ".venv/bin/python").symlink_to("/bin/true")
+    check = f"cd {tmp_path}; venv_has_chosen_python && echo kept || echo outdated"
+    assert call_run(f"PYTHON=/bin/true; {check}") == "kept\n"
+    assert call_run(f"PYTHON=/bin/sh; {check}") == "outdated\n"
 
 
 @pytest.mark.parametrize(

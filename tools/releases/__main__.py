@@ -2,8 +2,10 @@
 
 import argparse
 import sys
+import tempfile
 from pathlib import Path
 
+from tools import backup_programs
 from tools.releases import history
 from tools.releases.compare import compare
 
@@ -25,7 +27,15 @@ def main() -> None:
     output = arguments.output or history.ROOT / "tests/samples" / arguments.version
     if output.exists():
         parser.error(f"{output} exists, and samples are never replaced: use --output")
-    history.run_python(arguments.version, "-m", "samples", str(output.resolve()))
+    write_samples(arguments.version, output.resolve())
+
+
+def write_samples(version: str, output: Path) -> None:
+    """The release's own helper for restic and pyfuse3 would work only with Debian's Python."""
+    with tempfile.TemporaryDirectory() as programs:
+        if history.RELEASES[version].level > 1:
+            backup_programs.link_into(Path(programs))
+        history.run_python(version, "-m", "samples", str(output), programs)
 
 
 if __name__ == "__main__":

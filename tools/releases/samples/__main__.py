@@ -10,7 +10,7 @@ from . import cluster, devices, interfaces, protocol, state, streams
 from .text import pack, pack_directory, to_json
 
 
-def main(output: Path, scratch: Path) -> None:
+def main(output: Path, programs: Path, scratch: Path) -> None:
     captured = cluster.capture(LEVEL)
     directory = scratch / "state"
     state.write_directory(captured, directory)
@@ -29,7 +29,7 @@ def main(output: Path, scratch: Path) -> None:
 
         samples["volumes"] = volume_formats.export(captured.desired, scratch / "keys")
         samples["objects"] = object_store.export(scratch)
-        samples["target"] = backup_target.export(scratch / "target")
+        samples["target"] = backup_target.export(scratch / "target", programs)
     if LEVEL > 2:
         from . import drivers  # noqa: PLC0415 - not in 0.4.0
 
@@ -58,4 +58,4 @@ def main(output: Path, scratch: Path) -> None:
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as temporary:
-        main(Path(sys.argv[1]), Path(temporary))
+        main(Path(sys.argv[1]), Path(sys.argv[2]), Path(temporary))

@@ -8,7 +8,6 @@ from unittest.mock import patch
 import msgspec
 
 from tests.backups.volume import BLOCK_BYTES, Volume, cheapen_key, digest, restic
-from tools import backup_programs
 from vastskyd.model.protocol.levels import LEVEL
 
 from .text import pack_directory
@@ -16,10 +15,12 @@ from .text import pack_directory
 LABELS = ("namespace=shop", 'odd="a",number=9%20+', "plain")
 
 
-def export(scratch: Path) -> dict[str, Any]:
+def export(scratch: Path, programs: Path) -> dict[str, Any]:
+    """`programs` is a directory with restic and pyfuse3."""
     scratch.mkdir()
     labels = {"labels": LABELS} if LEVEL > 6 else {}
-    with patch.dict(os.environ, backup_programs.environment(scratch)):
+    paths = {name: f"{programs}:{os.environ[name]}" for name in ("PATH", "PYTHONPATH")}
+    with patch.dict(os.environ, paths):
         restic(scratch / "empty", "init")
         cheapen_key(scratch / "empty")
         volume = Volume(scratch).with_repositories(scratch / "empty")
