@@ -1,12 +1,9 @@
 """Generates tests/samples. This package runs against the source tree of a release, where `tools`
 is that release's, so its modules import each other by relative names."""
 
-import os
-import runpy
 import sys
 from importlib import import_module
 from importlib.util import find_spec
-from pathlib import Path
 from pkgutil import iter_modules
 from types import ModuleType
 
@@ -32,12 +29,4 @@ def _alias_flat_model() -> None:
             )
 
 
-def _add_missing_linux_api() -> None:
-    """Releases before 0.7.0 do not do this themselves, so today's module is loaded by its path."""
-    runpy.run_path(str(Path(__file__).parents[3] / "vastskyd/missing_linux_api.py"))["add"]()
-    # 0.5.0 and 0.6.0 need the name. A Python that lacks it refuses every flag of preadv.
-    vars(os).setdefault("RWF_NOWAIT", 0)
-
-
-_add_missing_linux_api()
 _alias_flat_model()

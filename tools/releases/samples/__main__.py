@@ -1,5 +1,7 @@
 """Writes all samples to a new directory. `python -m tools.releases samples` runs this."""
 
+import os
+import runpy
 import sys
 import tempfile
 from pathlib import Path
@@ -56,6 +58,15 @@ def main(output: Path, programs: Path, scratch: Path) -> None:
     (output / "dbus.xml").write_text(interfaces.dbus_xml())
 
 
+def add_missing_linux_api() -> None:
+    """Lets releases before 0.7.0 run on conda's Python. They lack this module, so the current one
+    is loaded by its path."""
+    runpy.run_path(str(Path(__file__).parents[3] / "vastskyd/missing_linux_api.py"))["add"]()
+    # 0.5.0 and 0.6.0 pass this flag to preadv, which accepts only 0 in such a build.
+    vars(os).setdefault("RWF_NOWAIT", 0)
+
+
 if __name__ == "__main__":
+    add_missing_linux_api()
     with tempfile.TemporaryDirectory() as temporary:
         main(Path(sys.argv[1]), Path(sys.argv[2]), Path(temporary))
