@@ -1,6 +1,6 @@
 """Measures work in Python instructions, which unlike time do not depend on the machine's load.
 
-Python 3.15 counts up to 30 % more than 3.11 for the same code. Limits must suit both.
+Python 3.15 can count 30 % more than 3.11 for the same code. Limits must suit both.
 """
 
 import sys
