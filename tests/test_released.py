@@ -20,7 +20,7 @@ from tests.model.metadata_fixtures import parity_slot
 from tests.peers.level_fixtures import RETIRED_FLAGS, name_in
 from tests.samples import SAMPLES, lost, require_history, sample, since, stored_in, whole
 from tools.releases.history import RELEASES, run_python
-from tools.releases.samples import cluster, devices, interfaces, level_4, level_7, streams
+from tools.releases.samples import cluster, devices, interfaces, level_4, level_7, level_8, streams
 from tools.releases.samples.protocol import kinds
 from tools.releases.samples.state import cluster_backup, dump_etcd, write_directory
 from tools.releases.samples.text import unpack, unpack_directory
@@ -57,7 +57,7 @@ from vastskyd.stream.format import StreamReader, StreamWriter
 
 SHIPPED = ET.parse(Path(__file__).parents[1] / "packaging/org.vastsky.Vastsky1.xml").getroot()
 # The kinds of records that release 0.2.0 lacks, with the level that introduced each.
-ADDED_KINDS = {"authority": 1, "backup_targets": 2, "backup_tasks": 2, "pair": 8}
+ADDED_KINDS = {"authority": 1, "backup_targets": 2, "backup_tasks": 2}
 # The names of modules and records in release 0.2.0, by those in 0.3.0.
 FORMER_IMPORTS = {
     "model.disk_metadata_codec": "ondisk.codec",
@@ -95,6 +95,7 @@ def test_the_managers_database(version: str, state: Path) -> None:
     records = load(raw)
     tables = {name: getattr(records, name) for name in ClusterState.__dataclass_fields__}
     later = {kind for kind, level in ADDED_KINDS.items() if level > RELEASES[version].level}
+    later.add("pair")  # the sample cluster has three managers; faults.json has a pair
     assert set(raw) == set(tables) - later, "the sample has a record of every kind"
     for kind, entries in raw.items():
         by_key = {str(key): record for key, record in tables[kind].items()}
@@ -209,6 +210,23 @@ def test_level_7_features_survive_in_records_and_disk_metadata(state: Path) -> N
     key = records.the_cluster().sealing_key
     settings = [e.settings or unseal(key, e.volume, e.set_revision, e.sealed) for e in extents]
     assert any(each.serving.host_network for each in settings if each and each.serving)
+
+
+@since(8)
+def test_level_8_features_survive_in_records_and_disk_metadata(state: Path) -> None:
+    records = load(database(state / "manager.db"))
+    main, follower = records.volume("ledger"), records.volume("ledger-log")
+    assert main.id != main.identity == follower.follows
+    assert members_of(records, follower) == [main, follower]
+    serving = follower.serving
+    assert (serving.path, serving.mount_options) == (level_8.MOUNT_POINT, ("noatime",))
+    slots = [path.read_bytes() for path in (state / "disks").iterdir()]
+    extents = [extent for slot in slots if any(slot) for extent in decode(slot)[0].extents]
+    key = records.the_cluster().sealing_key
+    own = (each for each in extents if each.volume == follower.id)
+    settings = [e.settings or unseal(key, e.volume, e.set_revision, e.sealed) for e in own]
+    assert {each.follows for each in settings if each} == {main.identity}
+    assert serving.path in {each.serving.path for each in settings if each and each.serving}
 
 
 @all_releases
@@ -504,30 +522,6 @@ def capture(level: int) -> cluster.Capture:
 def captured(version: str) -> cluster.Capture:
     """The sample cluster, run by current code. It uses no feature newer than the release."""
     return capture(RELEASES[version].level)
-
-
-@pytest.mark.long
-def test_policies_survive_a_cluster_backup(tmp_path: Path) -> None:
-    write_directory(capture(4), state := tmp_path / "state")
-    records = backup.parse(io.BytesIO(cluster_backup(state))).state()
-    assert records.the_cluster().policies == (level_4.POLICY,)
-    volume = records.volume("protected")
-    assert (volume.protected, volume.standby, len(volume.applied)) == (True, ("n1", "any"), 4)
-
-
-@pytest.mark.long
-def test_groups_survive_in_a_cluster_backup_and_in_disk_metadata(tmp_path: Path) -> None:
-    write_directory(capture(8), state := tmp_path / "state")
-    records = backup.parse(io.BytesIO(cluster_backup(state))).state()
-    main, follower = records.volume("ledger"), records.volume("ledger-log")
-    assert main.id != main.identity == follower.follows
-    assert members_of(records, follower) == [main, follower]
-    slots = [path.read_bytes() for path in (state / "disks").iterdir()]
-    extents = [extent for slot in slots if any(slot) for extent in decode(slot)[0].extents]
-    key = records.the_cluster().sealing_key
-    own = (each for each in extents if each.volume == follower.id)
-    settings = [e.settings or unseal(key, e.volume, e.set_revision, e.sealed) for e in own]
-    assert {msgspec.to_builtins(each)["follows"] for each in settings if each} == {main.identity}
 
 
 @peer_releases

@@ -1,6 +1,7 @@
 """The faults and repairs that earlier releases have recorded are still known."""
 
-from contextlib import nullcontext
+from contextlib import closing, nullcontext
+from pathlib import Path
 from typing import Any
 
 import msgspec
@@ -8,7 +9,8 @@ import pytest
 
 from tests.samples import lost, sample, since, stored_in, whole
 from tools.releases.history import RELEASES
-from tools.releases.samples.text import unpack
+from tools.releases.samples.pair import open_files
+from tools.releases.samples.text import unpack, unpack_directory
 from vastskyd.manager.age_monitor import check_age
 from vastskyd.manager.rules.hosts.ages import proves_rollback
 from vastskyd.manager.state.cluster_state import ClusterState, load
@@ -154,3 +156,20 @@ def test_a_partial_scrub(version: str) -> None:
     volume = records_after(version, "partial_scrub").volume("v")
     assert volume.scrubbed.skipped
     assert volume.scrub_covered_s == volume.created_s < volume.scrubbed.ended_s
+
+
+@since(8)
+def test_a_pair_with_its_fence_devices_and_files(version: str, tmp_path: Path) -> None:
+    cluster = sample(version, "faults")["pair"]
+    records = records_after(version, "pair")
+    assert records.the_pair().is_fenced
+    assert records.the_pair().tested_devices("n1")[0].options["plug"] == "n1"
+    assert records.the_cluster().standby_manager == "n2"
+    assert [each["standby_manager"] for each in cluster["identities"]] == ["n2", "n2"]
+    unpack_directory(cluster["files"], tmp_path)
+    with closing(open_files(tmp_path)) as files:
+        assert (files.lead().may_fence, files.lead().is_replicated) == (True, True)
+        assert files.copy_state().is_synchronous
+        assert files.copy_state().history == records.the_cluster().history.number != 0
+        copied = {(kind, key) for kind, key, _ in files.copy_rows()}
+    assert copied >= {("volumes", each) for each in records.volumes} != set()

@@ -27,6 +27,7 @@ RELEASES = {
     "0.7.0": Release("6bcbde74f3e6b3635d39992a2ae3727f2bd0bfc7", level=5),
     "0.8.0": Release("b200f0cbace9148ebc1be17645e0ea3e3d289928", level=6),
     "0.9.0": Release("43f768e4f39bed1445c15f0b6f7f56ccfd1fc31b", level=7),
+    "0.10.0": Release("9a212f94358caeedcf2ae01729f109747b984848", level=8),
 }
 
 

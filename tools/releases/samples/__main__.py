@@ -52,6 +52,11 @@ def main(output: Path, programs: Path, scratch: Path) -> None:
 
         samples["faults"] |= level_7_faults.export()
         samples["drivers"]["csi_share"] = claim_share.export()
+    if LEVEL > 7:
+        from . import pair  # noqa: PLC0415 - not in 0.9.0
+
+        samples["faults"]["pair"] = pair.export(scratch / "pair")
+        samples["group_target"] = backup_target.export_group(scratch / "group", programs)
     output.mkdir(parents=True)
     for name, sample in samples.items():
         (output / f"{name}.json").write_text(to_json(sample) + "\n")
