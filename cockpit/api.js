@@ -7,17 +7,12 @@ const ROWS_PER_PAGE = 200;
 // The manager keeps this many events, and lists this many problems.
 const MAX_EVENTS = 1000;
 const MAX_PROBLEMS = 20;
-// The reply of a manager of an older release.
-const UNKNOWN_REQUEST = /unknown request '\w+'/;
 
-// The methods that the local vastskyd lacks.
-const unsupported = new Set();
 let clock_offset_ms = 0;
 let eventLog = [];
 
 /** Clears the caches, because the next vastskyd may be another release. */
 export function reset() {
-    unsupported.clear();
     eventLog = [];
 }
 
@@ -106,22 +101,8 @@ export async function node(name) {
     return found;
 }
 
-/** Returns an empty reply if vastskyd or the manager has an older release than the method. */
-async function queryIfNew(member, options) {
-    try {
-        return unsupported.has(member) ? [] : await query(member, options);
-    } catch (error) {
-        if (error.code === "UnknownMethod")
-            unsupported.add(member);
-        else if (!UNKNOWN_REQUEST.test(error.message))
-            throw error;
-        return [];
-    }
-}
-
-/** `shares` is undefined if the cluster does not support them. */
 export async function shares(after = "") {
-    const [found, next] = await queryIfNew("ListShares", compact({ limit: ROWS_PER_PAGE, after }));
+    const [found, next] = await query("ListShares", compact({ limit: ROWS_PER_PAGE, after }));
     return { shares: found, next };
 }
 
@@ -130,9 +111,8 @@ export async function share(name) {
     return found;
 }
 
-/** `stores` is undefined if the cluster does not support them. */
 export async function objectStores(after = "") {
-    const [stores, next] = await queryIfNew("ListStores", compact({ limit: ROWS_PER_PAGE, after }));
+    const [stores, next] = await query("ListStores", compact({ limit: ROWS_PER_PAGE, after }));
     return { stores, next };
 }
 
@@ -151,9 +131,8 @@ export async function locateObject(name, bucket, key) {
     return versions;
 }
 
-/** `targets` is undefined if the cluster does not support backups. */
 export async function backupTargets() {
-    const [targets] = await queryIfNew("ListBackupTargets", { limit: ROWS_PER_PAGE });
+    const [targets] = await query("ListBackupTargets", { limit: ROWS_PER_PAGE });
     return { targets };
 }
 
@@ -212,8 +191,7 @@ export async function defaultAddresses(name) {
 /** Subscribes to the signal Changed. */
 export const subscribe = () => query("Subscribe");
 
-/** `policies` is undefined if the cluster does not support them. */
 export async function policies() {
-    const [found] = await queryIfNew("ListPolicies", {});
+    const [found] = await query("ListPolicies", {});
     return { policies: found };
 }

@@ -5,7 +5,7 @@ import * as dialogs from "./backup_dialogs.js";
 import { close, follow, listing, readMore, reload } from "./backup_listing.js";
 import * as targetDialogs from "./backup_target_dialogs.js";
 import {
-    badge, banner, button, card, hostLink, link, message, note, pager, properties, rowButton, time, upgradeBanner,
+    badge, banner, button, card, hostLink, link, message, note, pager, properties, rowButton, time,
     volumeLink,
 } from "./components.js";
 import { ApiError } from "./dbus.js";
@@ -32,8 +32,6 @@ export async function loadList(options) {
 }
 
 export function viewList({ targets, jobs, volumes, next }, options) {
-    if (!targets)
-        return upgradeBanner();
     return [jobsCard(jobs), targetsCard(targets), volumes && standbysCard(volumes), volumes && volumesCard(volumes, options, next)];
 }
 

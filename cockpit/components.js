@@ -119,9 +119,6 @@ export function banner(kind, title, ...children) {
         icon(kind), h("div", null, h("h2", null, title), children));
 }
 
-export const upgradeBanner = () => banner("plain", _("Not available in this release"),
-    h("p", null, _("Upgrade vastskyd on this host and on the manager.")));
-
 /** Without `fraction` the bar is indeterminate. */
 export const progressBar = (fraction, label) => h("progress", { max: "1", value: fraction, "aria-label": label });
 

@@ -28,8 +28,7 @@ async function measure() {
     let pause_ms = PAUSE_MS;
     const reply = await api.load().catch(error => {
         pause_ms = ERROR_PAUSE_MS;
-        const isOlder = error.code === "UnknownMethod" || error.code === "Invalid";
-        return { unknown: [isOlder ? _("Upgrade vastskyd on this host and on the manager.") : error.message] };
+        return { unknown: [error.message] };
     });
     const maps = KINDS.map(kind => [kind, new Map(reply[kind]?.map(each => [each.id, each]))]);
     latest = { ...Object.fromEntries(maps), unknown: reply.unknown };

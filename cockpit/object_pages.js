@@ -2,7 +2,7 @@
 
 import * as api from "./api.js";
 import {
-    badge, banner, button, card, hostLink, link, message, note, pager, properties, rowButton, time, upgradeBanner,
+    badge, banner, button, card, hostLink, link, message, note, pager, properties, rowButton, time,
     volumeLink,
 } from "./components.js";
 import { withErrorReport } from "./dialog.js";
@@ -35,8 +35,6 @@ const COLUMNS = [
 export const loadList = options => api.objectStores(options.after);
 
 export function viewList({ stores, next }, options) {
-    if (!stores)
-        return upgradeBanner();
     const actions = button(_("Create object store"), withErrorReport(dialogs.create), { kind: "primary" });
     return card(_("Object stores"), { actions },
         stores.length === 0

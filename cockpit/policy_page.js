@@ -2,7 +2,7 @@
 
 import * as api from "./api.js";
 import { retentionText, scheduleForm, timeText } from "./backup_dialogs.js";
-import { button, card, commaList, note, rowButton, standbyLink, upgradeBanner } from "./components.js";
+import { button, card, commaList, note, rowButton, standbyLink } from "./components.js";
 import { ROOT, toVariants } from "./dbus.js";
 import { openDialog, withErrorReport } from "./dialog.js";
 import { h } from "./dom.js";
@@ -20,8 +20,6 @@ const DEFAULT_KEEP = 24;
 export const load = api.policies;
 
 export function view({ policies }) {
-    if (!policies)
-        return upgradeBanner();
     return card(_("Policies"), { actions: button(_("Create policy"), withErrorReport(() => edit()), { kind: "primary" }) },
         h("p", null, _("A new volume, clone or restore takes each setting from the first matching policy that has it. Its own options win, and existing volumes do not change.")),
         policies.length > 0 && table({ label: _("Policies"), columns: COLUMNS, rows: policies, key: each => each.name }));

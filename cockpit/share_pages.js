@@ -3,7 +3,7 @@
 import * as api from "./api.js";
 import {
     badge, banner, button, card, commaList, copyable, hostLink, link, message, note, pager, properties, rowButton,
-    standbyLink, upgradeBanner, volumeLink,
+    standbyLink, volumeLink,
 } from "./components.js";
 import { withErrorReport } from "./dialog.js";
 import { usageCell } from "./disk_pages.js";
@@ -43,8 +43,6 @@ const COLUMNS = [
 export const loadList = options => api.shares(options.after);
 
 export function viewList({ shares, next }, options) {
-    if (!shares)
-        return upgradeBanner();
     return card(_("Shares"), { actions: button(_("Create share"), withErrorReport(dialogs.create), { kind: "primary" }) },
         shares.length === 0
             ? h("p", null, _("No shares yet. A share serves files over NFS or SMB, at an address that fails over."))

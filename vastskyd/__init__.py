@@ -2,7 +2,7 @@
 
 import os
 
-__version__ = "0.10.0"
+__version__ = "0.11.0"
 
 # This is the newest of the interfaces in question. Other Pythons are spared the import of ctypes.
 if not hasattr(os, "pidfd_open"):

@@ -15,7 +15,7 @@ if [ $1 -eq 0 ] && [ -x %{_libexecdir}/vastskyd/refuse-removal ]; then
 fi}
 
 Name:           vastskyd
-Version:        0.10.0
+Version:        0.11.0
 Release:        1%{?dist}
 Summary:        Cluster block storage: self-healing mirrored volumes
 License:        GPL-2.0-or-later
@@ -376,6 +376,10 @@ done
 %{_datadir}/metainfo/org.vastsky.cockpit.metainfo.xml
 
 %changelog
+* Fri Jan 08 2027 vastskyd maintainers - 0.11.0-1
+- Upgrade online only from 0.10.0; see "Upgrading an older release" in the manual
+- Require Python 3.13
+
 * Mon Jan 04 2027 vastskyd maintainers - 0.10.0-1
 - Raise the peer protocol to level 8
 - Fix a loss of flushed writes on a fenced head, in all releases up to 0.9.0

@@ -34,7 +34,7 @@ from vastskyd.node.transports import shorten_timeouts
 from vastskyd.ports.transport import REQUEST_TIMEOUT_S, Export, LegPath
 from vastskyd.transports.iscsi import initiator, sockets
 from vastskyd.transports.kernel_target import KernelTarget
-from vastskyd.transports.nvme.names import host_names
+from vastskyd.transports.nvme.names import host_name, secret_host_name
 
 HEAD, STORE = NodeId("head1"), NodeId("store1")
 EXTENT = ExtentId("1" * 16)
@@ -357,18 +357,11 @@ async def test_nvme_queues_are_bounded_and_secrets_hidden(served: Served) -> Non
 
 @pytest.mark.parametrize("served", [Transport.NVME], indirect=True)
 async def test_a_long_key_makes_the_host_nqn_secret(served: Served) -> None:
-    """The head also reaches a target of release 0.3.0, which admits only the plain NQN."""
     name = f"{EXTENT}-{'b' * 48}"
-    secret, plain = (f"{NVMET}/hosts/{each}" for each in host_names(HEAD, EXTENT, 3, name))
+    secret = f"{NVMET}/hosts/{secret_host_name(HEAD, EXTENT, 3, name)}"
+    assert not secret.endswith(host_name(HEAD, EXTENT, 3))
     await served.target.remove(HEAD, EXTENT)
     await served.target.add(replace(served.export, name=name), served.device)
     assert await served.target.exports() == (replace(served.export, name=name),)
     assert (await aside(f"ls -d {NVMET}/hosts/*")).split() == [secret]
-    await served.world.kernel.initiator.disconnect(await served.connect(name=name))
-    allowed = f"{NVMET}/subsystems/*:extent.{EXTENT}.3/allowed_hosts"
-    keys = "for key in dhchap_key dhchap_ctrl_key"
-    await aside(
-        f"mkdir {plain}; {keys}; do printf %s $(cat {secret}/$key) > {plain}/$key; done;"
-        f" cd {allowed} && rm * && ln -s {plain} ."
-    )
-    await served.connect(turn=2, name=name)
+    await served.connect(name=name)

@@ -95,7 +95,7 @@ def test_logs_are_redacted_and_failed_sources_are_listed(
     export = f"{extent}-{'a5' * 24}"
     lines = {
         f"export {export} is unknown": f"export {extent}-REDACTED is unknown",
-        names.host_names(NodeId("h"), extent, 7, export)[0]: f"head.h.REDACTED.{extent}.7",
+        names.secret_host_name(NodeId("h"), extent, 7, export): f"head.h.REDACTED.{extent}.7",
         f"nvme {names.head_key(extent, export)} x": "nvme REDACTED x",
         f"crypt aes-xts-plain64 {'7f' * 64} 0": "plain64 REDACTED 0",
         "join vsky1-aB_c-9 x": "join REDACTED x",

@@ -238,7 +238,7 @@ def test_installation_warns_beside_another_etcd(
 
 
 @pytest.mark.parametrize(
-    ("previous", "warns"), [("", False), ("0.6.0", True), ("0.7.0", False), ("0.10.0", False)]
+    ("previous", "warns"), [("", False), ("0.2.0", True), ("0.9.0", True), ("0.10.0", False)]
 )
 def test_upgrade_warns_if_it_skips_the_compatible_releases(host, capfd, previous, warns):
     require_program("dpkg", "dpkg")

@@ -39,6 +39,7 @@ from vastskyd.model.errors import ExistsError, NotFoundError, UnreachableError, 
 from vastskyd.model.ids import DiskId, JobId, NodeId
 from vastskyd.model.ondisk.disk_metadata_slots import Current, choose
 from vastskyd.model.protocol import peer_requests
+from vastskyd.model.protocol.levels import LEVEL
 from vastskyd.model.record import Record
 from vastskyd.model.segment_layout import GUARD_BYTES
 from vastskyd.model.units import GRAIN_BYTES, MD_DATA_OFFSET_BYTES, MIB
@@ -223,6 +224,7 @@ class SimCluster(DaemonCluster):
                 port=PORT,
                 rack="",
                 csr_pem="",
+                level=LEVEL,
             )
         )
         self.start(name)

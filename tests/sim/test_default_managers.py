@@ -15,7 +15,7 @@ from tests.sim.fixtures.managers import (
     set_managers,
     settle_on,
 )
-from tests.sim.fixtures.releases import run_older
+from tests.sim.fixtures.releases import run_previous
 from tests.sim.fixtures.volumes import attached
 from tests.sim.shapes import all_roles, simulate, simulated
 from tests.tiers import long_except
@@ -106,7 +106,7 @@ def test_a_choice_during_the_change_stands(chosen: str, after_s: int) -> None:
 
 @pytest.mark.parametrize("why", ["chosen", "upgraded", "storage hosts", "older release"])
 def test_the_only_manager_stays(why: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    run_older(monkeypatch, ["n2"] if why == "older release" else [], "0.7.0")
+    run_previous(monkeypatch, ["n2"] if why == "older release" else [])
 
     async def body(cluster: SimCluster) -> None:
         if why == "chosen":
@@ -306,6 +306,6 @@ def test_status_names_an_upgrade_that_delays_the_retry(monkeypatch: pytest.Monke
     async def body(cluster: SimCluster) -> None:
         assert "once the upgrade is finished" in await failure(cluster)
 
-    run_older(monkeypatch, ["n2"], "0.7.0")
+    run_previous(monkeypatch, ["n2"])
     monkeypatch.setattr("vastskyd.manager.rules.hosts.managers._due_managers", give_up)
     simulate(body, lambda: new_cluster(all_roles(3, disks=1)))

@@ -36,7 +36,6 @@ from tests.sim.fixtures.instants import (
 )
 from tests.sim.fixtures.moves import must
 from tests.sim.fixtures.recovery import RECORDED_S, lose, recover
-from tests.sim.fixtures.releases import run_older
 from tests.sim.served import hosts
 from tests.tiers import long_except
 from vastskyd.model.api import requests
@@ -364,21 +363,3 @@ async def test_nothing_expires_while_a_follower_is_missing(cluster: SimCluster) 
     await must(cluster, "volume set db --no-follow")
     await cluster.until("backups continue", 400, lambda: labels(target, "db") != complete)
     await must(cluster, "backup schedule db --off")
-
-
-@pytest.mark.long
-def test_group_is_not_restored_beside_an_older_host(monkeypatch: pytest.MonkeyPatch) -> None:
-    targets: list[FakeTarget] = []
-
-    async def first(cluster: SimCluster) -> None:
-        targets.append(await backed_up_group(cluster))
-
-    async def second(cluster: SimCluster) -> None:
-        cluster.world.backup_targets[URL] = targets[0]
-        await add_target(cluster)
-        assert "--alone" in await refused(cluster, "backup restore db db", "restoring a group")
-        await must(cluster, "backup restore db db --alone")
-
-    simulate(first)
-    run_older(monkeypatch, (HEAD,), "0.9.0")
-    simulate(second, lambda: shapes.converged(2, 2))

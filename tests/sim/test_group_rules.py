@@ -5,9 +5,8 @@ from typing import Any
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.fixtures.releases import run_older
 from tests.sim.served import ADDRESS, OTHER_UNIT, UNIT, hosts, serve
-from tests.sim.shapes import simulate, simulated
+from tests.sim.shapes import simulated
 from vastskyd.manager.state.groups import combinations
 from vastskyd.model.api import requests as r
 from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT
@@ -245,17 +244,6 @@ async def test_a_clone_is_independent(cluster: SimCluster) -> None:
         await cluster.do(r.CloneVolume(volume=name, name=f"{name}2", labels=("csi=ext4",)))
         clone = await cluster.volume(f"{name}2")
         assert (clone.follows, clone.followers) == ("", ())
-
-
-def test_every_host_must_know_groups(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def body(cluster: SimCluster) -> None:
-        for name in ("db", "wal"):
-            await cluster.do(new(name))
-        for request in (FOLLOW, new("log", follow="db")):
-            await refused(cluster, request, "`--follow` is not supported on n2", "upgrade")
-
-    run_older(monkeypatch, {"n2"}, "0.9.0")
-    simulate(body, hosts)
 
 
 @simulated(three_hosts)

@@ -7,7 +7,6 @@ from msgspec.structs import replace
 
 from tests.sim.cluster import POLICY, SimCluster
 from tests.sim.fixtures.recovery import RECORDED_S, lose, recover
-from tests.sim.fixtures.releases import run_older
 from tests.sim.served import (
     N1,
     N2,
@@ -197,16 +196,3 @@ async def test_a_recovery_gives_a_recorded_path_to_one_volume(cluster: SimCluste
     (note,) = (await recover(cluster)).notes
     assert note.startswith(f"volume old is no longer served at {WWW}, because volume new")
     assert (cluster.state_of("old").serving, cluster.state_of("new").serving) == (None, before)
-
-
-@pytest.mark.parametrize("settings", [{"mount_point": MYSQL}, {"mount_options": "noatime"}])
-def test_an_older_host_is_refused(
-    monkeypatch: pytest.MonkeyPatch, settings: dict[str, str]
-) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await mounted(cluster, "n1", mount_point="", mount_options="")
-        with pytest.raises(ConflictError, match="--mount-options` is not supported on n2"):
-            await serve(cluster, **settings)
-
-    run_older(monkeypatch, {"n2"}, "0.9.0")
-    simulate(body, heads)

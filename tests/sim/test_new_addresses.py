@@ -11,9 +11,7 @@ from tests.sim.cluster import TOGETHER, SimCluster
 from tests.sim.shapes import simulate, simulated
 from tests.sim.shares import new_share, served
 from vastskyd.model.api import requests
-from vastskyd.model.api.new_addresses import WITH_ADDRESS
 from vastskyd.model.errors import AddressInUseError, InvalidError, UnreachableError
-from vastskyd.model.protocol.levels import adapt_request
 from vastskyd.simulator.kernel.volume_target import FakeVolumeTarget
 
 IP, MAC = "192.0.2.77", "02:00:00:00:00:07"
@@ -145,8 +143,3 @@ def test_a_head_may_be_unable_to_probe(monkeypatch, error, is_refused) -> None:
         assert addresses(cluster) == (set() if is_refused else {USED})
 
     simulate(body, lambda: SimCluster(1, TOGETHER))
-
-
-def test_an_older_leader_gets_the_request_without_the_check() -> None:
-    assert all("check_address" in each.ADVISORY for each in WITH_ADDRESS)
-    assert adapt_request(replace(ISCSI, check_address=True), 7) == adapt_request(ISCSI, 7)

@@ -10,7 +10,6 @@ from tests.sim import backups, stores
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.csi import Driver, run_drivers
 from tests.sim.fixtures.recovery import RECORDED_S, lose, recover
-from tests.sim.fixtures.releases import run_older
 from tests.sim.shapes import all_roles, simulate
 from tests.sim.shares import new_share
 from tests.sim.sharing import TWO_HOSTS
@@ -126,20 +125,6 @@ def test_lifting_the_protection_ends_a_long_check(monkeypatch: pytest.MonkeyPatc
 
     serve = FakeVolumeTarget.serve
     monkeypatch.setattr(FakeVolumeTarget, "serve", read_for_hours)
-    simulate(body, lambda: SimCluster(1, all_roles(2)))
-
-
-def test_an_older_head_is_not_asked_to_format(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await create(cluster)
-        await cluster.attach(head="n1")
-        await cluster.detach()
-        await cluster.ask(FORMAT)
-        await protect(cluster)
-        assert not cluster.state_of("v").serving.mount.create
-        await refused(cluster, FORMAT)
-
-    run_older(monkeypatch, {"n2"}, "0.7.0")
     simulate(body, lambda: SimCluster(1, all_roles(2)))
 
 

@@ -5,7 +5,6 @@ import asyncio
 import pytest
 
 from tests.sim.cluster import APART, SimCluster, data_grain
-from tests.sim.fixtures.releases import run_older
 from tests.sim.fixtures.replicas import GRAINS, Replica, apart, replaced, replicas, unreadable
 from tests.sim.shapes import simulate, simulated
 from vastskyd.head.bad_blocks.block_recovery import BlockRecovery
@@ -286,12 +285,7 @@ async def test_a_restart_resumes_a_suspended_extent(cluster: SimCluster) -> None
 
 @LONG
 @simulated(apart)
-async def test_refusals(cluster: SimCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_refusals(cluster: SimCluster) -> None:
     await replicas(cluster, layout=Layout.RAID5)
     with pytest.raises(ConflictError, match="has parity"):
-        await cluster.ask(SALVAGE)
-    run_older(monkeypatch, ["s1"], "0.7.0")
-    cluster.world.kill_daemon("s1", 1)
-    await asyncio.sleep(10)
-    with pytest.raises(ConflictError, match="not supported on s1"):
         await cluster.ask(SALVAGE)

@@ -5,7 +5,6 @@ import asyncio
 import pytest
 
 from tests.sim.cluster import POLICY, TUNING, SimCluster
-from tests.sim.fixtures.releases import run_older
 from tests.sim.fixtures.services import IQN
 from tests.sim.served import (
     ADDRESS,
@@ -283,16 +282,6 @@ async def test_the_hosts_network_needs_no_gateway_and_no_ipvlan(cluster: SimClus
     assert served_on(cluster, "n1").serving.host_network
     await serve(cluster, host_network=False)
     assert not (await service(cluster)).host_network
-
-
-def test_the_hosts_network_is_refused_beside_an_older_host(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await mounted(cluster, "n1", host_network=False)
-        with pytest.raises(ConflictError, match="--host-network` is not supported on n2"):
-            await serve(cluster, host_network=True)
-
-    run_older(monkeypatch, {"n2"}, "0.8.0")
-    simulate(body, hosts)
 
 
 @pytest.mark.long

@@ -11,7 +11,6 @@ from tests.sim.shares import LAN, add_user, new_share, served, share_view
 from vastskyd.head.share_sessions import LISTED_MAX
 from vastskyd.model.api import requests, views
 from vastskyd.model.errors import ConflictError, InvalidError
-from vastskyd.model.protocol.levels import adapt_request
 
 OPEN = replace(LAN, insecure=True, all_squash=True)
 CHANGES = (
@@ -37,13 +36,6 @@ async def test_options_reach_the_head_and_the_view(cluster: SimCluster) -> None:
     assert share.streams
     for each in (share, await share_view(cluster)):
         assert (each.time_machine, each.users[0].read_only) == (True, True)
-
-
-def test_an_older_manager_is_not_left_to_ignore_an_option() -> None:
-    assert "time_machine" not in adapt_request(new_share(), 4)
-    for request in CHANGES:
-        with pytest.raises(ConflictError, match="older vastskyd"):
-            adapt_request(request, 4)
 
 
 def session(user: str, client: str, *paths: str) -> views.ShareSession:

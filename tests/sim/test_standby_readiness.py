@@ -9,9 +9,8 @@ from msgspec.structs import replace
 from tests.sim.cluster import POLICY, SimCluster
 from tests.sim.fixtures.hosts import maintain
 from tests.sim.fixtures.managers import leader
-from tests.sim.fixtures.releases import run_older
 from tests.sim.served import UNIT, hosts, kernel_of, mounted, until_state
-from tests.sim.shapes import simulate, simulated
+from tests.sim.shapes import simulated
 from tests.sim.shares import new_share
 from tests.tiers import long_except
 from vastskyd.head.standby_checks import CHECK_AGAIN_S, StandbyChecks
@@ -191,23 +190,6 @@ async def test_a_port_without_a_server_or_without_a_leg_is_no_obstacle(cluster: 
     }
     await asyncio.sleep(90)
     assert known(cluster, head) == (None, [])
-
-
-@pytest.mark.parametrize("release", long_except(["0.7.0", "0.8.0"], "0.8.0"))
-def test_an_older_head_is_judged_by_what_it_reports(
-    release: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await mounted(cluster)
-        set_fault(cluster, "carrier")
-        assert not await reported(cluster, 90)
-        assert known(cluster) == (None, [])
-        assert not cluster.members["n3"]._checks._checklist.ports, "it lacks the method"
-        set_fault(cluster, "interface")
-        assert await reported(cluster)
-
-    run_older(monkeypatch, {"n3"}, release)
-    simulate(body, lambda: hosts(3))
 
 
 @simulated(lambda: hosts(3, managers=3))

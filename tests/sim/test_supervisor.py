@@ -63,6 +63,9 @@ class Alone:
     def fell_silent(self, node: NodeId) -> bool:
         return True
 
+    def older(self) -> dict[NodeId, int]:
+        return {}
+
     def rivals(self) -> list[NodeId]:
         return []
 

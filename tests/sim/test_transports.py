@@ -6,7 +6,6 @@ import pytest
 
 from tests.sim.cluster import TOGETHER, SimCluster
 from tests.sim.fixtures.recovery import lose, recover
-from tests.sim.fixtures.releases import run_older
 from tests.sim.fixtures.volumes import at_the_end, attached
 from tests.sim.shapes import simulated
 from vastskyd.cli.commands.status import _data_path
@@ -14,7 +13,6 @@ from vastskyd.manager.commands import transports
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Encryption, Layout, Transport
 from vastskyd.model.errors import ConflictError
-from vastskyd.model.ids import ANY_HEAD
 from vastskyd.model.units import MIB
 from vastskyd.simulator.kernel.write_cache import WriteCache
 
@@ -197,41 +195,6 @@ async def test_cluster_without_tls_always_has_the_permission(cluster):
     await cluster.ask(ALLOW)
     with pytest.raises(ConflictError, match="no transport is encrypted"):
         await cluster.ask(FORBID)
-
-
-@simulated(lambda: SimCluster(12))
-async def test_older_head_gets_no_unencrypted_volume(cluster, monkeypatch):
-    await cluster.ask(ALLOW)
-    await cluster.do(requests.CreateVolume(name="v", size_bytes=8 * MIB, transport=Transport.ISCSI))
-    run_older(monkeypatch, {"h2"}, "0.7.0")
-    await asyncio.sleep(40)
-    with pytest.raises(ConflictError, match="not supported on h2"):
-        await cluster.attach("v", "h2")
-    await cluster.ask(requests.SetVolumeTransport(volume="v", transport=Transport.NBD))
-    await cluster.ask(FORBID)
-    with pytest.raises(ConflictError, match="not supported on h2"):
-        await cluster.ask(ALLOW)
-
-
-@pytest.mark.parametrize("has_tls", [True, False])
-def test_older_head_is_chosen_only_without_tls(has_tls, monkeypatch):
-    """It joins, or is downgraded, after the permission was granted."""
-    encryption = Encryption.TLS if has_tls else Encryption.NONE
-
-    @simulated(lambda: SimCluster(12, encryption=encryption))
-    async def run(cluster):
-        await cluster.ask(ALLOW)
-        await cluster.ask(requests.SetClusterTransport(transport=Transport.ISCSI))
-        await cluster.create()
-        await cluster.attach("v", "h2")
-        await cluster.ask(requests.SetStandby(volume="v", heads=(ANY_HEAD,)))
-        run_older(monkeypatch, set(cluster.heads) - {"h2"}, "0.7.0")
-        await asyncio.sleep(40)
-        cluster.world.power_cut("h2")
-        await asyncio.sleep(20)
-        assert (cluster.state().volume("v").attachment.head == "h2") is has_tls
-
-    run()
 
 
 @simulated(lambda: SimCluster(12))

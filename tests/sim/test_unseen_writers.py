@@ -9,7 +9,6 @@ from tests.sim.disaster.site import Site
 from tests.sim.fixtures.majorities import HOSTS, power_cut, preview, read, rejoined, write
 from tests.sim.fixtures.managers import settle_on
 from tests.sim.fixtures.recovery import RECORDED_S
-from tests.sim.fixtures.releases import run_older
 from tests.sim.shapes import simulated
 from vastskyd.manager.state.context import DEAD_S
 from vastskyd.model.api import requests
@@ -86,18 +85,6 @@ async def test_a_move_to_a_returning_head_does_not_reuse_its_epoch(site, head):
     await site.until("v has moved", 60, lambda: site.attached_on("v") == head)
     assert site.state_of("v").epoch > used
     assert await read(site, head) == {OURS}
-
-
-@simulated(lambda: Site(1, hosts=4))
-async def test_the_other_epoch_is_not_recorded_beside_an_older_release(site, monkeypatch):
-    run_older(monkeypatch, {"n4"}, "0.9.0")
-    await create(site, ("n1", "n2"), "--attach n1 --standby n2")
-    await fail_over(site, "n2", "n1", "n4")
-    await recover(site, "n1")
-    await write(site, "n1", OURS)
-    site.world.heal()
-    await rejoined(site, "n2")
-    assert not site.state_of("v").foreign_epoch
 
 
 @pytest.mark.default_cases("False")

@@ -9,7 +9,6 @@ from tests.sim.cluster import data_grain
 from tests.sim.fixtures.hosts import begin_shutdown, maintain, shut_down
 from tests.sim.fixtures.pauses import KINDS, measure
 from tests.sim.fixtures.reboots import HOSTS, device, is_on, on_three
-from tests.sim.fixtures.releases import run_older
 from tests.sim.fixtures.ups import (
     add_volumes,
     power_all_off,
@@ -26,7 +25,6 @@ from vastskyd.model.cluster.maintenance import SHUTDOWN_S, JointStage
 from vastskyd.model.ids import ANY_HEAD
 from vastskyd.model.state.reliance import JOINT_STOP_S, SIGNALS_S
 from vastskyd.node.shutdown.departure import REPEAT_S
-from vastskyd.node.shutdown.joint_stop import JointStop
 
 # n1 is the leader.
 ORDERS = list(map("".join, permutations("123")))
@@ -369,31 +367,4 @@ def test_the_hosts_of_a_stopped_cluster_do_not_wait():
         assert max(await power_all_off(cluster, "123", 1)) < SIGNALS_S
         await verify_with(writers, HOSTS)
 
-    simulate(body)
-
-
-@pytest.mark.default_cases("n1-n2")
-@pytest.mark.parametrize("late", HOSTS)
-@pytest.mark.parametrize("older", ["n1", "n3"])
-def test_a_host_of_the_previous_release_is_not_waited_for(older, late, monkeypatch):
-    """It reports no stage, and leaves as soon as no head needs it."""
-
-    class EarlierStop(JointStop):
-        has_all_hosts = False
-
-        async def _is_powering_off(self):
-            return False
-
-        async def wait(self, closed_s):
-            self._report = lambda _stage: None
-
-    async def body(writers, cluster):
-        await add_volumes(writers, "two", "three")
-        cluster.members[older].departure._joint.__class__ = EarlierStop
-        assert max(await power_all_off(cluster, "123", 0, stop_s=2)) < 15
-        if waiting := await start_without(writers, late):
-            assert_named(waiting, late)
-        await verify_with(writers, [late])
-
-    run_older(monkeypatch, [older], "0.9.0")
     simulate(body)

@@ -187,6 +187,7 @@ def test_a_service_changes_to_the_hosts_network_and_back(host):
 def test_steps_of_an_older_release_are_replaced_for_the_hosts_network(host):
     host.do("serve", SERVICE)
     (host.directory / "steps").write_text("older")
+    (host.directory / "owners.py").unlink()
     host.do("serve", ON_HOST)
     assert "HOST_NETWORK_IP" in (host.directory / "steps").read_text()
 
@@ -450,6 +451,7 @@ def test_clients_are_the_peers_of_listening_ports(tmp_path):
 def test_steps_of_an_older_release_do_not_format_a_protected_volume(host):
     host.do("serve", SERVICE)
     (host.directory / "steps").write_text("# 0.7.0")
+    (host.directory / "owners.py").unlink()
     serving = replace(SERVICE.serving, mount=Mount(create=True, if_blank=True))
     host.do("serve", replace(SERVICE, serving=serving))
     assert "check_blank" in (host.directory / "steps").read_text()

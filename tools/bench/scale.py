@@ -36,7 +36,6 @@ from vastskyd.model.ids import ClusterId, DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.protocol import peer_requests
 from vastskyd.model.protocol.patches import desired_after, report_patch
 from vastskyd.model.record import Record
-from vastskyd.model.state.capabilities import REPORTED_NAMES
 from vastskyd.model.state.desired_state import ExtentPresence, NodeDesiredState, VolumeSpec
 from vastskyd.model.state.reported_state import (
     DiskCondition,
@@ -177,6 +176,9 @@ class Hosts:
     def fell_silent(self, node: NodeId) -> bool:
         return True
 
+    def older(self) -> dict[NodeId, int]:
+        return {}
+
     def rivals(self) -> list[NodeId]:
         return []
 
@@ -254,7 +256,7 @@ def report_of(desired: NodeDesiredState, known: ClusterState, sequence: int) -> 
     return NodeReportedState(
         boot_id="b", life="l", sequence=sequence, revision=desired.revision,
         storage=StorageReportedState(disks=disks, extents=extents),
-        head=HeadReportedState(volumes=volumes), version="0.7.0", capabilities=REPORTED_NAMES,
+        head=HeadReportedState(volumes=volumes), version="0.7.0",
     )  # fmt: skip
 
 

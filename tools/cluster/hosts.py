@@ -17,7 +17,6 @@ from vastskyd.dbus.interfaces import MANAGER as MANAGER_INTERFACE
 from vastskyd.dbus.object_paths import BUS_NAME, ROOT
 from vastskyd.model.api import requests, views
 from vastskyd.model.api.paging import joined
-from vastskyd.model.cluster.records import Cluster
 from vastskyd.model.record import Record
 
 MIB = 1 << 20
@@ -138,7 +137,7 @@ class Hosts:
         """Creates the cluster."""
         guest = self.lab[self.manager]
         version = guest.run("dpkg-query -W -f '${Version}' vastskyd").stdout
-        is_old = version in RELEASES and RELEASES[version].level < Cluster.ADDED["auto_managers"]
+        is_old = version in RELEASES and RELEASES[version].level < RELEASES["0.6.0"].level
         self._has_auto_managers = not (is_old or deviations.one_manager)
         words = (options, *deviations.options(), self.addresses(self.manager))
         guest.run(f"vastskyctl cluster init {' '.join(words)}", 120)

@@ -35,14 +35,6 @@ MUTANTS = (
         "tests/stories/test_groups.py::test_a_sandboxed_unit_stops_before_its_follower_is_mounted_again",
     ),
     mutant(
-        "follower-not-bound-after-upgrade",
-        "systemd unmounts a follower below a unit that 0.9.0 has set up",
-        "vastskyd/transports/served/target.py",
-        ("await older_drop_ins.bind(volume, directory, self.systemd)", "pass"),
-        "tests/stories/test_upgrade.py::"
-        "test_a_unit_with_the_older_drop_in_is_bound_to_a_new_follower",
-    ),
-    mutant(
         "follower-fenced-alone",
         "a unit can acknowledge a write to a follower that was fenced",
         "vastskyd/transports/served/target.py",

@@ -27,7 +27,7 @@ Inventory = Mapping[str, Sequence[str]]
 PYTEST = (sys.executable, "-m", "pytest", "-p", "no:cacheprovider")
 CONTRACTS = "tests/contract/"
 UPGRADES = "tests/cluster/releases/"
-UPGRADED_RELEASES = list(RELEASES)[-2:]
+UPGRADED_RELEASES = list(RELEASES)[-1:]
 FAULT_MATRIX = "fault-matrix"
 UML_CORES, QEMU_CORES, HOST_CORES = 0.7, 1.3, 0.7
 """Two cores carry two jobs, of which one may use QEMU. More than that starves the guests."""

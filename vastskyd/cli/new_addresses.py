@@ -1,14 +1,13 @@
 """Asks a person before a volume gets an address for which another machine answers."""
 
 from collections.abc import Callable
-from contextlib import suppress
 
 import click
 from msgspec.structs import replace
 
 from vastskyd.cli.output.text import interactive, say
 from vastskyd.model.api.new_addresses import WITH_ADDRESS
-from vastskyd.model.errors import AddressInUseError, InvalidError
+from vastskyd.model.errors import AddressInUseError
 from vastskyd.model.record import Record
 
 
@@ -18,8 +17,7 @@ def send_confirmed(send: Callable[[Record], Record], request: Record) -> Record:
         return send(request)
     if interactive():
         try:
-            with suppress(InvalidError):  # an older vastskyd lacks the option
-                return send(replace(request, check_address=True))
+            return send(replace(request, check_address=True))
         except AddressInUseError as error:
             say(error.message, err=True)
             say(f"hint: {error.hint}", err=True)

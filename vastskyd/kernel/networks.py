@@ -6,7 +6,7 @@ import fcntl
 import ipaddress
 import socket
 import struct
-from collections.abc import Container, Iterator
+from collections.abc import Iterator
 from functools import lru_cache
 
 _HEADER = struct.Struct("=IHHII")  # nlmsghdr
@@ -41,28 +41,27 @@ def floating_addresses() -> set[str]:
     return {str(each.ip) for each in marked if each is not None}
 
 
-def networks(floating: Container[str] = ()) -> tuple[str, ...]:
-    """Returns the networks that can contain a floating address; none if they are not known.
-    The `floating` addresses do not count: 0.9.0 added them with the network's prefix length."""
+def networks() -> tuple[str, ...]:
+    """Returns the networks that can contain a floating address; none if they are not known."""
     try:
-        return tuple(sorted(_links(floating)))
+        return tuple(sorted(_links()))
     except OSError:
         return ()
 
 
-def linked_networks(floating: Container[str] = ()) -> tuple[str, ...] | None:
+def linked_networks() -> tuple[str, ...] | None:
     """Returns those of `networks` whose interface has a carrier; None if they are not known."""
     try:
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
-            links = _links(floating)
+            links = _links()
             return tuple(sorted(n for n, at in links.items() if _has_carrier(any_socket, at)))
     except OSError:
         return None
 
 
-def link_in(network: str, floating: Container[str] = ()) -> str:
+def link_in(network: str) -> str:
     """Returns the interface that gets the network's floating addresses, or "". Raises OSError."""
-    index = _links(floating).get(network)
+    index = _links().get(network)
     return "" if index is None else socket.if_indextoname(index)
 
 
@@ -84,14 +83,14 @@ def _set_down(any_socket: socket.socket, name: bytes) -> None:
         fcntl.ioctl(any_socket, _SIOCSIFFLAGS, _FLAGS_REQUEST.pack(name, flags & ~_IFF_UP))
 
 
-def _links(floating: Container[str]) -> dict[str, int]:
+def _links() -> dict[str, int]:
     """Maps each network to the index of its first interface, which gets the floating addresses."""
     found: dict[str, int] = {}
     for body in _dump():
         each, index = _interface(body), _ADDRESS.unpack_from(body)[-1]
         if each is None or each.is_loopback or (each.version == 6 and each.is_link_local):
             continue
-        if each.network.num_addresses > 1 and str(each.ip) not in floating:
+        if each.network.num_addresses > 1:
             network = str(each.network)
             found[network] = min(index, found.get(network, index))
     if len(found) > _NETWORKS_MAX:

@@ -9,6 +9,7 @@ import msgspec
 from vastskyd.manager.rules.hosts.witnesses import witnesses
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.node_status import NodeStatuses
+from vastskyd.manager.state.upgrade import is_outdated
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol import peer_requests
 from vastskyd.ports.host import Clock
@@ -92,6 +93,9 @@ class Probes:
     async def _reached_by(self, node: NodeId) -> NodeId | None:
         """Returns another node that reaches this one now, or None."""
         target = self._records().nodes[node]
+        is_refused = is_outdated(self._records(), self._peers.older(), node)
+        if is_refused and await self._peers.probe(node, target.addresses, target.port):
+            return self._node  # all possible witnesses may be refused too
         request = peer_requests.Probe(node=node, addresses=target.addresses, port=target.port)
         others = self._peers.connected() - {node, self._node}
         asked = witnesses(self._records(), node, others, self._node_status[node].reached_by)

@@ -49,6 +49,7 @@ from vastskyd.manager.state.pending_volumes import PendingVolumes
 from vastskyd.manager.state.policy import Policy
 from vastskyd.manager.state.space.balancing import Balancing
 from vastskyd.manager.state.space.free_spaces import FreeSpaces
+from vastskyd.manager.state.upgrade import is_outdated, store_levels
 from vastskyd.manager.state.work_history import WorkHistory
 from vastskyd.manager.state_sender import StateSender
 from vastskyd.manager.statistics import Statistics
@@ -67,6 +68,7 @@ from vastskyd.model.errors import (
 from vastskyd.model.ids import JobId, NodeId, VolumeId
 from vastskyd.model.metrics import Steps
 from vastskyd.model.protocol import peer_requests
+from vastskyd.model.protocol.levels import describe_outdated
 from vastskyd.model.record import Record
 from vastskyd.model.revisions import first_revision
 from vastskyd.peers.store_ca import certify
@@ -280,6 +282,7 @@ class Manager:
         context = self._apply_rules()
         self._probes.ping(sorted(context.to_ping))
         self._reported = report_absences(context, self._reported)
+        store_levels(context)
         try:
             await self._commit(context)
             self._scope.end(context)
@@ -398,6 +401,7 @@ class Manager:
             duplicates=self._peers.duplicates(),
             unrecorded_generations=self._ages.unrecorded,
             rivals=self._peers.rivals(),
+            older=self._peers.older(),
         )
 
     async def _commit(self, context: PlanningContext) -> None:
@@ -425,6 +429,7 @@ class Manager:
         self._changes.soon(node, partial(self._set_online, node, up))
 
     def _set_online(self, node: NodeId, up: bool) -> None:
+        up = up and not is_outdated(self._state, self._peers.older(), node)
         is_returning = up and node in self._state.nodes and not self.is_member(node)
         node_status = self._node_status[node]
         if node_status.returning != is_returning:
@@ -490,6 +495,9 @@ class Manager:
         because root on a node controls its data anyway."""
         if not self.is_member(peer):
             raise DeniedError(f"{peer} is not a node of this cluster", hint="use another host")
+        if is_outdated(self._state, older := self._peers.older(), peer):
+            message, hint = describe_outdated(peer, older[peer])
+            raise DeniedError(f"node {peer} {message}", hint=hint)
         if isinstance(request, peer_requests.SendReport):
             now_s = self._clock.now_s()
             await self._changes.between(partial(self._take_report, peer, request, now_s))

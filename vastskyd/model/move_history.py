@@ -1,16 +1,11 @@
 """Defines what an attachment remembers of a volume's earlier heads."""
 
-from collections.abc import Mapping
-from typing import ClassVar
-
 from vastskyd.model.ids import NodeId, VolumeId
 from vastskyd.model.record import PointInTime, SparseRecord
 
 
 class FailedAttempt(SparseRecord):
     """The last time that a head could not run the volume or its services."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"first_s": 8}
 
     head: NodeId
     epoch: int
@@ -40,15 +35,6 @@ class Silence(SparseRecord):
 class MoveHistory(SparseRecord):
     """Passes from each attachment to the next, until the volume is detached. It only guides the
     choice of heads and limits events, so an older manager may drop it."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "restarted_s": 8,
-        "refused_by": 8,
-        "fault": 8,
-        "has_left": 8,
-        "has_stayed": 8,
-        "companions": 8,
-    }
 
     attempts: tuple[FailedAttempt, ...] = ()
     """In the order of the heads' first failures. They are forgotten after a stable run."""

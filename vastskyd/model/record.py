@@ -1,7 +1,6 @@
 """Defines the base of all records: values that are stored or sent between hosts."""
 
-from collections.abc import Mapping
-from typing import Annotated, ClassVar, dataclass_transform
+from typing import Annotated, dataclass_transform
 
 import msgspec
 
@@ -17,13 +16,8 @@ class Record(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """Base of everything that is stored or sent between hosts.
 
     Different releases interoperate: a reader ignores unknown fields and uses the defaults of
-    missing ones. A new field therefore needs a default, and a default never changes. `ADDED` maps
-    each new field to the level (model/protocol/levels.py) that introduced it. A request is sent to
-    an older peer without its `ADVISORY` fields, instead of being refused.
+    missing ones. A new field therefore needs a default, and a default never changes.
     """
-
-    ADDED: ClassVar[Mapping[str, int]] = {}
-    ADVISORY: ClassVar[frozenset[str]] = frozenset()
 
 
 class SparseRecord(Record, omit_defaults=True):

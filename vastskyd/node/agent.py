@@ -14,12 +14,11 @@ from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.maintenance import JointStage
 from vastskyd.model.errors import InvalidError, VastskyError
 from vastskyd.model.ids import NodeId, VolumeId
-from vastskyd.model.protocol import peer_requests
+from vastskyd.model.protocol import peer_requests, previous_release
 from vastskyd.model.protocol.host_inventory import HostInventory
 from vastskyd.model.protocol.patches import desired_after, report_patch
 from vastskyd.model.record import Record
 from vastskyd.model.revisions import generation_of
-from vastskyd.model.state.capabilities import REPORTED_NAMES
 from vastskyd.model.state.desired_state import (
     ExtentSpec,
     HeadDesiredState,
@@ -258,7 +257,7 @@ class NodeAgent:
 
     def export_clients(self, default_port: int) -> dict[NodeId, tuple[tuple[str, ...], int]]:
         """Returns the addresses and port of each host that uses this one's extents or shared
-        volumes. A manager before 0.9.0 names no ports."""
+        volumes."""
         if self._desired is None:
             return {}
         users = (user for each in self._desired.head.volumes for user in each.users)
@@ -266,7 +265,7 @@ class NodeAgent:
         servers = (each for each in self._desired.storage.servers if each.head in heads)
         return {
             **{u.node: (u.addresses, u.port or default_port) for u in users if not u.revoked},
-            **{s.head: (s.addresses, s.head_port or default_port) for s in servers},
+            **{s.head: (s.addresses, s.head_port) for s in servers},
         }
 
     def local_volumes(self, *, connected: bool) -> tuple[views.LocalVolume, ...]:
@@ -365,7 +364,7 @@ class NodeAgent:
     def _content(self) -> _Content:
         parts = {name: reported for name, (reported, _) in self._reported.items()}
         parts["transports"] = self._kernel.initiator.transports()
-        parts.update(capabilities=REPORTED_NAMES, version=__version__)
+        parts.update(capabilities=previous_release.CAPABILITY_NAMES, version=__version__)
         parts["key_ids"] = self._kernel.crypt.key_ids()
         parts["can_manage"] = self._can_manage()
         parts.update(self._fields)

@@ -27,6 +27,7 @@ from vastskyd.model.cluster.records import Cluster, Encryption, Node, Role
 from vastskyd.model.errors import ConflictError, DamagedError, InvalidError, NotFoundError
 from vastskyd.model.host_names import node_name
 from vastskyd.model.ids import SHORT_ID_DIGITS, ClusterId, NodeId, node_id
+from vastskyd.model.protocol.levels import LEVEL
 from vastskyd.node.addresses import checked, default_addresses, reachable, require_networks
 from vastskyd.node.credentials import Credentials
 from vastskyd.node.joining.from_disks import FoundCluster
@@ -214,6 +215,7 @@ def init_cluster(
         joined_s=clock.now_s(),
         key=public_key_digest(key.key.public_key()),
         host=host,
+        level=LEVEL,
     )
     identity = first_identity(cluster, member)
     if not request.dry_run:

@@ -34,6 +34,7 @@ from vastskyd.model.errors import (
 from vastskyd.model.ids import NodeId, check_rack
 from vastskyd.model.protocol import peer_requests
 from vastskyd.model.protocol.certificates import ShownCertificate
+from vastskyd.model.protocol.levels import LEVEL, OLDEST, describe_outdated
 from vastskyd.model.record import Record
 from vastskyd.node import bootstrap
 from vastskyd.node.certificate_renewal import Certificates
@@ -542,8 +543,10 @@ class Host:
             manager = self._identity.manager
             if self._member is not None:
                 manager = self._member.managers.leader
-            refusal = self._hub.refusal(manager)
-            if refusal is not None:
+            if (level := self._hub.older().get(manager, LEVEL)) < OLDEST:
+                message, hint = describe_outdated(manager, level)
+                problems.append(f"the manager {manager} {message}; {hint}")
+            elif refusal := self._hub.refusal(manager):
                 hint = f"; {refusal.hint}" if refusal.hint else ""
                 problems.append(f"the manager refuses this host: {refusal.message}{hint}")
         return tuple(problems)

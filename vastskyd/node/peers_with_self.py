@@ -70,5 +70,8 @@ class PeersWithSelf:
     def duplicates(self) -> Mapping[NodeId, tuple[str, str]]:
         return self._peers.duplicates()
 
+    def older(self) -> Mapping[NodeId, int]:
+        return self._peers.older()
+
     def listen(self, handler: Handler, changed: Callable[[NodeId, bool], None]) -> None:
         self._peers.listen(handler, changed)

@@ -14,7 +14,7 @@ from vastskyd.model.errors import (
     VastskyError,
 )
 from vastskyd.model.ids import ClusterId, NodeId
-from vastskyd.model.protocol.levels import LEVEL, OLDEST, OLDEST_RELEASE
+from vastskyd.model.protocol.levels import LEVEL
 from vastskyd.peers.framing import FrameError, Request, Response, decode_message
 from vastskyd.peers.limits import WireLimits
 from vastskyd.peers.messages import (
@@ -44,14 +44,13 @@ class Identity(msgspec.Struct, frozen=True):
 
 
 class Peer(msgspec.Struct, frozen=True):
-    """The remote side of a connection. `address` is its IP address; `level` is its protocol level,
-    which determines the record members that it knows."""
+    """The remote side of a connection. `address` is its IP address."""
 
     node: NodeId
     boot_id: str
     version: int
     address: str
-    level: int = OLDEST
+    level: int = LEVEL
     purpose: Purpose = Purpose.SESSION
     is_client: bool = False
 
@@ -86,7 +85,6 @@ async def greet(
         raise FrameError("expected the answer to hello")
     welcome = decode_welcome(message)
     _check_welcome(welcome, me, node)
-    _check_level(node, welcome.level, purpose, me)
     stream.trust()
     return Peer(
         welcome.node, welcome.boot_id, welcome.version, stream.address, welcome.level, purpose
@@ -100,16 +98,6 @@ def _check_welcome(welcome: Welcome, me: Identity, node: NodeId) -> None:
         raise ConflictError(f"node {node} belongs to cluster {welcome.cluster}")
     if welcome.version not in PROTOCOL_VERSIONS:
         raise ConflictError(f"node {node} chose version {welcome.version}, which was not offered")
-
-
-def _check_level(node: NodeId, level: int, purpose: Purpose, me: Identity) -> None:
-    """Refuses a release that is too old. Probes pass, so that its host is not taken for dead."""
-    if level < OLDEST and purpose is not Purpose.PROBE:
-        raise DeniedError(
-            f"node {node} runs a vastskyd older than {OLDEST_RELEASE}, which the release on"
-            f" {me.node} does not support",
-            hint=f"upgrade {node}; see Upgrading in the manual",
-        )
 
 
 async def welcome(
@@ -141,7 +129,7 @@ async def welcome(
 
 
 def removal_message(node: NodeId) -> str:
-    """Other refusals have the same code, so peers of all releases rely on this text."""
+    """Other refusals have the same code, so peers rely on this text."""
     return f"node {node} is no longer in the cluster"
 
 
@@ -186,5 +174,4 @@ def _accept_hello(
             f"{list(PROTOCOL_VERSIONS)}",
             hint="install the same version of vastskyd on both; see `vastskyd --version`",
         )
-    _check_level(certified, hello.level, hello.purpose, me)
     return hello, max(common)

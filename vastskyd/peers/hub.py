@@ -25,6 +25,7 @@ from vastskyd.peers.dialer import backoff_s, first_stream, is_silent
 from vastskyd.peers.hello import Identity, Peer, greet, removal_message
 from vastskyd.peers.limits import WireLimits
 from vastskyd.peers.messages import Purpose
+from vastskyd.peers.peer_levels import PeerLevels
 from vastskyd.peers.rate_limited_log import RateLimitedLog
 from vastskyd.peers.route_check import check_route
 from vastskyd.peers.session import Session, SessionContext
@@ -84,7 +85,7 @@ class PeerHub:
                 log=self._log,
                 tls=lambda: self._tls,
                 admit=options.admit,
-                check=self._refuse_duplicate,
+                check=self._check_client,
                 adopt=self._adopt,
                 on_join=options.on_join,
                 met=options.met,
@@ -97,6 +98,7 @@ class PeerHub:
         self._dials = SharedDials(options.limits.call_stagger_s)
         self._ending: set[Session] = set()
         self._fell_silent: dict[NodeId, bool] = {}
+        self._levels = PeerLevels()
         self._refusals: dict[NodeId, DeniedError] = {}
         self._duplicates: dict[NodeId, tuple[tuple[str, str], float]] = {}
         self._kept: dict[NodeId, _PermanentSession] = {}
@@ -149,6 +151,9 @@ class PeerHub:
         since_s = asyncio.get_running_loop().time() - _DUPLICATE_S
         return {node: both for node, (both, at_s) in self._duplicates.items() if at_s > since_s}
 
+    def older(self) -> Mapping[NodeId, int]:
+        return self._levels.older
+
     def listen(self, handler: Handler, changed: Changed) -> None:
         self._handler = handler
         self._changed = changed
@@ -196,7 +201,7 @@ class PeerHub:
         try:
             stream = await self._open(node, addresses, port)
             try:
-                await greet(stream, self._me, node, Purpose.PROBE, self._limits)
+                await self._greet(stream, node, Purpose.PROBE)
             finally:
                 stream.abort()
         except VastskyError as error:
@@ -238,7 +243,7 @@ class PeerHub:
         stream = await self._open(node, addresses, port, self._limits.call_stagger_s)
         try:
             with self._acceptor.rivals.handshake(node):
-                peer = await greet(stream, self._me, node, Purpose.CALL, self._limits)
+                peer = await self._greet(stream, node, Purpose.CALL)
         except BaseException:
             stream.abort()
             raise
@@ -282,7 +287,7 @@ class PeerHub:
         try:
             stream = await self._open(node, addresses, port)
             try:
-                peer = await greet(stream, self._me, node, Purpose.SESSION, self._limits)
+                peer = await self._greet(stream, node, Purpose.SESSION)
                 return self._adopt(stream, peer)
             except BaseException:
                 stream.abort()
@@ -313,6 +318,15 @@ class PeerHub:
         return await first_stream(addresses, open_one, stagger_s or self._limits.stagger_s)
 
     # --- start and end of sessions ---
+
+    async def _greet(self, stream: FrameStream, node: NodeId, purpose: Purpose) -> Peer:
+        peer = await greet(stream, self._me, node, purpose, self._limits)
+        self._levels.check(peer)
+        return peer
+
+    async def _check_client(self, peer: Peer) -> None:
+        await self._refuse_duplicate(peer)
+        self._levels.check(peer)
 
     async def _refuse_duplicate(self, peer: Peer) -> None:
         """Raises DeniedError if another machine still answers in the node's session. A host that

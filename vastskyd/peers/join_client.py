@@ -16,10 +16,13 @@ from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import (
     DamagedError,
     DeniedError,
+    InvalidError,
     UnreachableError,
     VastskyError,
 )
 from vastskyd.model.ids import NodeId, node_id
+from vastskyd.model.protocol import previous_release
+from vastskyd.model.protocol.levels import LEVEL
 from vastskyd.model.protocol.peer_requests import Join, Joined
 from vastskyd.model.record import Record
 from vastskyd.model.times import shown_time
@@ -81,9 +84,10 @@ async def join(
         host=applicant.host,
         replace=applicant.replace,
         survivor=applicant.survivor,
+        level=LEVEL,
     )
     try:
-        joined, ca_pem = await _apply(token, request, now_s, bounds)
+        joined, ca_pem = await _apply_at_any_level(token, request, now_s, bounds)
     except DeniedError as error:
         expired = shown_time(token.expires_s)
         if not token.is_expired(now_s) or expired in error.message:
@@ -95,6 +99,16 @@ async def join(
         ) from error
     _check_joined(joined, applicant, key, ca_pem)
     return joined
+
+
+async def _apply_at_any_level(
+    token: JoinToken, request: Join, now_s: float, limits: WireLimits
+) -> tuple[Joined, str]:
+    try:
+        return await _apply(token, request, now_s, limits)
+    except InvalidError:
+        request = msgspec.structs.replace(request, **previous_release.JOIN_WITHOUT_LEVEL)
+        return await _apply(token, request, now_s, limits)
 
 
 async def _apply(
@@ -194,9 +208,7 @@ async def _fetch_ca(token: JoinToken, address: str, limits: WireLimits) -> str:
 async def _ask(stream: FrameStream, request: Record, limits: WireLimits) -> Record:
     try:
         async with asyncio.timeout(limits.anonymous_s):
-            await stream.send(
-                encode_request(_ID, request, limits.unauthenticated_frame_bytes, None)
-            )
+            await stream.send(encode_request(_ID, request, limits.unauthenticated_frame_bytes))
             message = decode_message(await stream.receive(limits.anonymous_s))
     except TimeoutError as error:
         raise UnreachableError("the manager did not answer in time") from error

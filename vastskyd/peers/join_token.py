@@ -7,8 +7,7 @@ its SHA-256. Anyone who has the token can join until it expires.
 import base64
 import hashlib
 import re
-from collections.abc import Mapping
-from typing import IO, Annotated, ClassVar, Final
+from typing import IO, Annotated, Final
 
 import msgspec
 
@@ -36,8 +35,6 @@ _Some = msgspec.Meta(min_length=1)
 
 class JoinToken(Record, array_like=True, omit_defaults=True):
     """`manager` and the `others` are the only nodes that the secret is sent to."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"others": 5}
 
     ca_fingerprint: Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{64}$")]
     cluster: ClusterId

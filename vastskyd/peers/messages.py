@@ -9,6 +9,7 @@ from typing import Any, Final
 
 import msgspec
 
+from vastskyd.model.api.requests import UserRequest
 from vastskyd.model.errors import (
     DECODE_ERRORS,
     TEXT_LENGTH_MAX,
@@ -18,7 +19,7 @@ from vastskyd.model.errors import (
     from_code,
 )
 from vastskyd.model.ids import ClusterId, NodeId
-from vastskyd.model.protocol.levels import LEVEL, adapt_request, error_code
+from vastskyd.model.protocol.levels import error_code, without_defaults
 from vastskyd.model.protocol.peer_requests import ANSWERS, BY_METHOD, JOIN_REQUESTS, method_of
 from vastskyd.model.record import Record
 from vastskyd.peers.framing import Response, encode_frame
@@ -97,13 +98,11 @@ def is_anonymous_method(method: str) -> bool:
     return method in _ANONYMOUS_PARAMS
 
 
-def encode_request(
-    message_id: int, request: Record, limit_bytes: int, level: int | None = LEVEL
-) -> bytes:
-    """Encodes a request as a frame for a peer of this level. Raises InvalidError on failure."""
+def encode_request(message_id: int, request: Record, limit_bytes: int) -> bytes:
+    """Encodes a request as a frame. Raises InvalidError on failure."""
     if type(request) not in _RESULTS:
         raise InvalidError(f"{type(request).__name__} is not a request")
-    params = [adapt_request(request, level)]
+    params = [without_defaults(request) if isinstance(request, UserRequest) else request]
     return _encode([0, message_id, method_name(type(request)), params], limit_bytes)
 
 

@@ -11,8 +11,9 @@ from functools import partial
 
 import msgspec
 
+from vastskyd.model.api.requests import UserRequest
 from vastskyd.model.errors import BusyError, FailedError, UnreachableError, VastskyError
-from vastskyd.model.protocol.old_warnings import with_marked_warnings
+from vastskyd.model.protocol.levels import LEVEL, needs_upgrade_error, new_feature
 from vastskyd.model.protocol.peer_requests import ANSWERS, method_of
 from vastskyd.model.record import Record
 from vastskyd.peers.framing import (
@@ -113,9 +114,12 @@ class Session:
     async def _ask(self, request: Record) -> Record:
         if self.state is not RunState.RUNNING:
             raise UnreachableError(f"the session with node {self.peer.node} ended: {self.reason}")
+        is_older = self.peer.level < LEVEL and isinstance(request, UserRequest)
+        if is_older and (feature := new_feature(request)):
+            raise needs_upgrade_error(feature, self.peer.node)
         message_id = self._next_id()
         limit_bytes = self._limits.frame_bytes
-        frame = encode_request(message_id, request, limit_bytes, self.peer.level)
+        frame = encode_request(message_id, request, limit_bytes)
         waiting: asyncio.Future[Response] = asyncio.get_running_loop().create_future()
         self._waiting[message_id] = waiting
         try:
@@ -125,7 +129,7 @@ class Session:
             del self._waiting[message_id]
             if waiting.done() and not waiting.cancelled():
                 waiting.exception()  # marks it as retrieved, or asyncio would log it
-        return with_marked_warnings(decode_answer(type(request), response), self.peer.level)
+        return decode_answer(type(request), response)
 
     def _next_id(self) -> int:
         self._last_id = (self._last_id + 1) & MESSAGE_ID_MAX

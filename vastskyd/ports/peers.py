@@ -31,6 +31,10 @@ class Peers(Protocol):
         """Returns the nodes that a second machine claims to be, with the addresses of the connected
         and of the refused one."""
 
+    def older(self) -> Mapping[NodeId, int]:
+        """Returns the protocol levels of the nodes whose last hello was that of an earlier release,
+        whether or not it was accepted."""
+
     async def probe(self, node: NodeId, addresses: tuple[str, ...], port: int) -> bool:
         """Returns whether the node answers at any of its addresses."""
 

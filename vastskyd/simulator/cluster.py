@@ -13,6 +13,7 @@ from vastskyd.model.cluster.manager_records import Generation
 from vastskyd.model.cluster.network import EXPORT_PORT_FIRST
 from vastskyd.model.cluster.records import Cluster, Encryption, Node, Role
 from vastskyd.model.ids import ClusterId, NodeId
+from vastskyd.model.protocol.levels import LEVEL
 from vastskyd.node.cluster_node import ClusterNode, Ports, Tuning
 from vastskyd.ports.pair import PairPorts
 from vastskyd.simulator.loop import EPOCH_S
@@ -140,6 +141,7 @@ class DaemonCluster:
                     export_port=EXPORT_PORT_FIRST + number,
                     rack=self.racks.get(host.name, ""),
                     joined_s=float(self.auto_managers and host.name != self.manager),
+                    level=LEVEL,
                 )
             )
         transaction.put(Generation(number=0))

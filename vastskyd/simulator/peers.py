@@ -20,11 +20,12 @@ from vastskyd.model.errors import (
     from_code,
 )
 from vastskyd.model.ids import NodeId
-from vastskyd.model.protocol.levels import error_code
+from vastskyd.model.protocol.levels import LEVEL, error_code
 from vastskyd.model.protocol.peer_requests import ANSWERS, BY_METHOD, method_of
 from vastskyd.model.record import Record
 from vastskyd.model.state.route_faults import Finding, Symptom
-from vastskyd.peers.hello import check_admission
+from vastskyd.peers.hello import Peer, check_admission
+from vastskyd.peers.peer_levels import PeerLevels
 from vastskyd.peers.rival_hosts import RivalHosts
 from vastskyd.ports.peers import Handler
 from vastskyd.simulator.faults import DaemonCrash, Door
@@ -69,12 +70,13 @@ class SimPeers:
         self._fell_silent: dict[NodeId, bool] = {}
         self._number = 0
         self._rivals = RivalHosts()
+        self._levels = PeerLevels()
         self.listening: Callable[[], None] = lambda: None
         self.reaches: Callable[[NodeId], bool] = lambda _: False
         self.host_answers: Callable[[str], bool] = lambda _: False
         self.route_finding: Callable[[str, int, bool], Finding | None] = lambda *_: None
         self.network_changed = Signal()
-        self.history = 0
+        self.history, self.level = 0, LEVEL
         self.dials: Callable[[NodeId], bool] = lambda _: True
         self.admits: Callable[[NodeId], bool] = lambda _: True
         self.by_address: Callable[[NodeId, tuple[str, ...]], tuple[SimPeers, str] | None] = (
@@ -120,6 +122,9 @@ class SimPeers:
 
     def duplicates(self) -> Mapping[NodeId, tuple[str, str]]:
         return {}
+
+    def older(self) -> Mapping[NodeId, int]:
+        return self._levels.older
 
     async def probe(self, node: NodeId, addresses: tuple[str, ...], port: int) -> bool:
         await self.door.point("peers.probe")
@@ -200,9 +205,10 @@ class SimPeers:
     def powered(self) -> bool:
         return self._powered()
 
-    def session_up(self, other: NodeId, session: "Session") -> None:
-        self._sessions[other] = session
-        self._notify(other, True)
+    def session_up(self, other: "SimPeers", session: "Session") -> None:
+        self._levels.check(Peer(other.node, "", 1, "", other.level))
+        self._sessions[other.node] = session
+        self._notify(other.node, True)
 
     def session_down(self, other: NodeId, *, fell_silent: bool) -> None:
         self._fell_silent[other] = fell_silent
@@ -296,7 +302,7 @@ class Session:
         pumps = [asyncio.create_task(self._pump(a, b)) for a, b in ((one, two), (two, one))]
         for end, other in ((one, two), (two, one)):
             self._up[end.node] = True
-            end.session_up(other.node, self)
+            end.session_up(other, self)
         try:
             await self._until_broken()
         finally:

@@ -16,6 +16,7 @@ from vastskyd.model.cluster.network import free_export_port
 from vastskyd.model.cluster.records import Node
 from vastskyd.model.errors import ConflictError, UnreachableError
 from vastskyd.model.manager_role import with_manager_role
+from vastskyd.model.protocol.levels import LEVEL
 from vastskyd.model.protocol.peer_requests import Join, Joined
 from vastskyd.node import bootstrap
 from vastskyd.node.joining import from_disks
@@ -57,6 +58,7 @@ async def init_from_disks(
         export_port=free_export_port((), (PORT,)),
         rack=cluster.racks.get(host, ""),
         joined_s=ports.clock.now_s(),
+        level=LEVEL,
     )
     record = bootstrap.new_cluster(Config(), ports.clock, request, node.id, chosen)
     begin_founding(ports.database, record, node)
@@ -84,6 +86,7 @@ async def join(cluster: DaemonCluster, host: str, token: str, *, replace: bool =
         csr_pem=f"key {world.installations[host]} of {host}",
         replace=replace or before is not None,
         survivor=is_survivor,
+        level=LEVEL,
     )
     joined = await across_restarts(partial(_admit, cluster, request), lambda: math.inf)
     identity = Identity(

@@ -7,12 +7,10 @@ import pytest
 
 from tests.sim import backups, shares
 from tests.sim.fixtures.managers import settle_on
-from tests.sim.fixtures.releases import run_older
-from tests.sim.pair.site import NETWORK, OTHER, PairSite, paired
+from tests.sim.pair.site import NETWORK, OTHER, paired
 from vastskyd.model.api import requests
 from vastskyd.model.ca_change import CaStep
-from vastskyd.model.errors import InvalidError, VastskyError
-from vastskyd.simulator import loop
+from vastskyd.model.errors import InvalidError
 
 either_role = pytest.mark.parametrize("role", ["manager", "standby"])
 
@@ -211,20 +209,6 @@ async def test_the_ca_is_renewed_across_a_takeover(site, step):
     await site.crash_and_take_over()
     assert site.ca_files[site.manager].signing.key != first
     assert not site.strangers()
-
-
-@pytest.mark.parametrize("older", ["n2", "s1"])
-def test_the_pair_is_refused_beside_an_older_release(monkeypatch, older):
-    async def main():
-        site = PairSite(stores=1)
-        await site.enrol_all()
-        refusal = await site.refusal("n1", requests.SetStandbyManager(node="n2"), VastskyError)
-        assert older in refusal
-        assert "older vastskyd" in refusal
-        assert not site.state().pair
-
-    run_older(monkeypatch, {older}, "0.9.0")
-    loop.run(main())
 
 
 @paired(stores=1)

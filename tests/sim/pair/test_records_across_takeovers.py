@@ -5,7 +5,6 @@ import asyncio
 import pytest
 
 from tests.sim.fixtures.hosts import shut_down
-from tests.sim.fixtures.releases import run_older
 from tests.sim.pair.site import PairSite, scenario
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.disks import DiskState
@@ -76,18 +75,6 @@ def test_a_manager_with_a_full_disk_does_not_claim_that_it_never_ran_alone(monke
         assert not site.world.pair_disks["n1"].lead.is_replicated
 
     on_pair(story)
-
-
-def test_a_host_that_would_not_follow_a_takeover_is_reported(monkeypatch):
-    older = set()
-    run_older(monkeypatch, older, "0.9.0")
-
-    async def story(site):
-        older.add("s1")
-        site.world.kill_daemon("s1")
-        assert (await site.await_problem("takeover-unsupported")).subject == "s1"
-
-    on_pair(story, stores=1)
 
 
 def test_status_says_that_the_manager_would_wait_for_a_crashed_standby():

@@ -25,12 +25,11 @@ WITHOUT_IPV6 = """ip() {
     for link in host service; do command ip -netns "$NAMESPACE" link set $link mtu 1200; done
 }"""
 PROBLEM = """
-import sys
 from pathlib import Path
 from tests.transports.serving_fixtures import ISCSI
 from vastskyd.kernel.networks import interfaces
-from vastskyd.transports.served.host_state import address_problem, address_warning, without_others
-own = without_others(ISCSI, interfaces(), sys.argv[1:])
+from vastskyd.transports.served.host_state import address_problem, address_warning
+own = interfaces()
 print(address_problem(ISCSI, own, Path("/proc")), end="")
 """
 WARNING = PROBLEM.replace("print(address_problem", "print(address_warning")

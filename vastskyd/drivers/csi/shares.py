@@ -100,11 +100,7 @@ class NewShare:
         return self._free_address(taken), False
 
     async def _ask(self, request: requests.NewShare, *, check: bool) -> requests.JobStarted:
-        if check:
-            with suppress(InvalidError):  # an older vastskyd lacks the option
-                checked = replace(request, check_address=True)
-                return await self._host.ask(checked, requests.JobStarted)
-        return await self._host.ask(request, requests.JobStarted)
+        return await self._host.ask(replace(request, check_address=check), requests.JobStarted)
 
     async def _taken(self) -> set[str]:
         found = await self._host.ask(requests.ListVolumes(brief=True), views.VolumeList)

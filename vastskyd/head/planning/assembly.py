@@ -444,8 +444,6 @@ def _expose(draft: Draft, segments: list[ObservedSegment]) -> None:
     draft.actions += plan_unencrypted_device(spec, draft.observed)
     if not draft.only_connects():
         return
-    if spec.crypt is None and spec.id in draft.observed.ciphers:
-        return  # a manager of an older release has dropped the key's id: keep the devices
     table = pool_table(spec, tuple(devices))
     is_plain = spec.pool is None
     is_used = spec.exposed or bool(draft.observed.snapshots.get(spec.id))

@@ -69,8 +69,7 @@ def service_goal(
             return ServiceGoal(moving=True, reason="it moves to another head")
         return ServiceGoal(leaving=True, reason="it is being detached")
     serving, device = spec.serving, observed.volumes.get(spec.id)
-    # After a downgrade to 0.3.0, a mount's record reads as an export without initiators.
-    if serving is None or (serving.mount is None and not serving.initiators):
+    if serving is None:
         return ServiceGoal(reason="it is no longer served")
     if device is None or device.broken_off or not device.usable:
         return None

@@ -11,6 +11,7 @@ from vastskyd.manager.commands.settings import set_volume
 from vastskyd.manager.commands.table import commands
 from vastskyd.manager.issuer import Issuer
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.upgrade import check_upgraded, require_this_release
 from vastskyd.model.api.new_addresses import WITH_ADDRESS
 from vastskyd.model.api.requests import (
     AddBackupTarget,
@@ -35,7 +36,8 @@ from vastskyd.model.cluster.manager_records import Remembered
 from vastskyd.model.cluster.pairs import FenceDevice
 from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.ids import JobId, NodeId
-from vastskyd.model.protocol.levels import with_fixed_copies, without_unused_fields
+from vastskyd.model.protocol import previous_release
+from vastskyd.model.protocol.levels import new_feature, without_defaults
 from vastskyd.model.protocol.peer_requests import method_of
 from vastskyd.model.record import Record
 
@@ -60,6 +62,8 @@ def execute(
         before = context.records.remembered.get(request.idempotency_key)
         if before is not None and context.wall_s - before.at_s < REMEMBERED_S:
             return _answer_again(context, request, before)
+    if feature := new_feature(request):
+        check_upgraded(context, feature)
     records, user = context.records, request.asked_by[:_ASKED_BY_LENGTH_MAX]
     jobs, events = frozenset(records.jobs), frozenset(records.events)
     answer = _run(context, issuer, request)
@@ -75,6 +79,8 @@ def execute(
         only_waits = is_idle or Trait.WAITS in KINDS[answer.job.kind].traits
         if only_waits or answer.job.state is not JobState.RUNNING:
             changed.discard("jobs")
+    if feature and changed:
+        require_this_release(context)
     if isinstance(answer, Done | JobStarted | ServedAt):
         lines = changed_settings(records)
         answer = msgspec.structs.replace(answer, changed=bool(changed), changed_settings=lines)
@@ -147,8 +153,7 @@ def _check_key(request: ChangeRequest) -> None:
 def _digest(request: ChangeRequest) -> str:
     """Returns a digest of the request, excluding its sender. Unused options of later releases do
     not change it, so a request can be retried after an upgrade."""
-    bare = with_fixed_copies(request)
-    bare = msgspec.structs.replace(bare, dry_run=False, idempotency_key="", asked_by="")
+    bare = msgspec.structs.replace(request, dry_run=False, idempotency_key="", asked_by="")
     if isinstance(bare, WITH_ADDRESS):  # a retry may come from a script instead of a terminal
         bare = msgspec.structs.replace(bare, check_address=False)
     if isinstance(bare, AddBackupTarget):  # the digest is stored, and would allow guessing them
@@ -166,12 +171,13 @@ def _digest(request: ChangeRequest) -> str:
         bare = msgspec.structs.replace(
             bare, index_url=bare.index_url.rpartition("@")[2].partition("?")[0]
         )
-    encoded = msgspec.msgpack.encode(without_unused_fields(bare))
-    return hashlib.sha256(method_of(type(request)).encode() + b"\0" + encoded).hexdigest()
+    encoded = msgspec.msgpack.encode(without_defaults(bare))
+    method = method_of(type(request)).encode()
+    return "sha256:" + hashlib.sha256(method + b"\0" + encoded).hexdigest()
 
 
 def _answer_again(context: PlanningContext, request: ChangeRequest, before: Remembered) -> Record:
-    if before.digest != _digest(request):
+    if before.digest != _digest(request) and not previous_release.has_other_digest(before.digest):
         raise ConflictError(
             "this idempotency key was used for another request",
             hint="generate a new key for each request, for example with `uuidgen`, and reuse it"

@@ -6,13 +6,11 @@ from vastskyd.manager.commands.settings import check_on_heads, check_volume
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.groups.combinations import group_error, main_name
 from vastskyd.manager.state.groups.members import destination_of, main_of
-from vastskyd.manager.state.support import check_cluster
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.pools import GROUP_MAX
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.errors import ConflictError
-from vastskyd.model.state.capabilities import Capability
 
 
 def set_follow(context: PlanningContext, request: requests.SetFollow) -> None:
@@ -53,7 +51,6 @@ def as_follower(context: PlanningContext, volume: Volume, main: Volume) -> Volum
     """Returns the checked record of a volume that joins the group, without storing it."""
     if error := group_error(context.records, volume, main):
         raise error
-    check_cluster(context, Capability.FOLLOWERS)
     own, wanted = destination_of(volume), destination_of(main)
     if own and wanted and own != wanted:
         raise ConflictError(

@@ -13,6 +13,7 @@ from vastskyd.manager.rules.hosts.managers import (
 from vastskyd.manager.rules.hosts.revocation import revoke_key
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.managers.former import note_departure
+from vastskyd.manager.state.upgrade import minimum_level
 from vastskyd.model.api.requests import CreateToken, Token
 from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.manager_records import STORAGE_ONLY, JoinSecret
@@ -30,6 +31,7 @@ from vastskyd.model.ids import NodeId, node_id
 from vastskyd.model.manager_role import with_manager_role
 from vastskyd.model.protocol import peer_requests
 from vastskyd.model.protocol.certificates import BACKDATED_S, ChangeAddresses, IssueCertificate
+from vastskyd.model.protocol.levels import OLDEST, release_of
 from vastskyd.model.protocol.peer_requests import Join, Joined
 from vastskyd.model.times import format_duration, shown_time
 
@@ -106,10 +108,13 @@ def join(context: PlanningContext, issuer: Issuer, request: Join) -> Joined:
     # A desired state would stop the volumes that it still runs, and that the records lack.
     unseen = request.survivor and (before is None or before.unseen)
     from_s = int(context.wall_s) - BACKDATED_S  # certificates have whole seconds
-    node = context.records.update(node, key=key, host=host, unseen=unseen, certified_from_s=from_s)
+    node = context.records.update(
+        node, key=key, host=host, unseen=unseen, certified_from_s=from_s, level=request.level
+    )
     cluster = context.records.the_cluster()
     manager = context.records.nodes[cluster.manager]
     certificate = issuer.issue(request.csr_pem, node.id, node.addresses)
+    _check_level(context, request)  # last, because a host repeats an invalid request without it
     how = "joined, replacing the host of that name" if replaces else "joined"
     context.event(Severity.INFO, "node-joined", node.id, f"node {node.id} {how}")
     return Joined(
@@ -124,6 +129,15 @@ def join(context: PlanningContext, issuer: Issuer, request: Join) -> Joined:
         ca_pem=issuer.ca_pem(),
         warnings=tuple(context.warnings),
     )
+
+
+def _check_level(context: PlanningContext, request: Join) -> None:
+    if max(request.level, OLDEST) < (needed := minimum_level(context.records)):
+        raise ConflictError(
+            f"the cluster uses features of vastskyd {release_of(needed)}, and this host runs an"
+            " earlier release",
+            hint="upgrade vastskyd on this host, and repeat the command",
+        )
 
 
 def _check_name_is_released(context: PlanningContext, name: NodeId) -> None:

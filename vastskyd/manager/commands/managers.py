@@ -15,7 +15,6 @@ from vastskyd.manager.rules.hosts.managers import (
 )
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.managers.former import former_managers
-from vastskyd.manager.state.support import check_new_managers
 from vastskyd.model.api.requests import SetManagers
 from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
@@ -39,7 +38,6 @@ def set_managers(context: PlanningContext, request: SetManagers, *, is_choice: b
     cluster = _choose_manually(context) if is_choice else context.records.the_cluster()
     wanted = tuple(context.records.node(node).id for node in dict.fromkeys(request.managers))
     _check_set(context, cluster, wanted)
-    check_new_managers(context, wanted)
     is_same = set(wanted) == set(cluster.new_managers or managers_of(cluster))
     if is_same and (running := context.all_running_jobs(JobKind.MANAGE)):
         return running[0]

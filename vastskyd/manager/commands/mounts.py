@@ -10,7 +10,6 @@ from vastskyd.manager.commands.service_checks import (
 )
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.services import service_report, service_state
-from vastskyd.manager.state.support import check_cluster, hosts_without
 from vastskyd.model.api.requests import ServeMount
 from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.records import Volume
@@ -26,7 +25,6 @@ from vastskyd.model.cluster.serving import (
 )
 from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.mount_points import checked_mount_options
-from vastskyd.model.state.capabilities import Capability
 
 
 def serve_mount(context: PlanningContext, request: ServeMount) -> None:
@@ -34,10 +32,6 @@ def serve_mount(context: PlanningContext, request: ServeMount) -> None:
     check_kind(volume, ServiceKind.MOUNT)
     serving = _changed(context, volume, request)
     changed = msgspec.structs.replace(volume, serving=serving)
-    if serving.host_network and not (volume.serving and volume.serving.host_network):
-        check_cluster(context, Capability.HOST_NETWORK)
-    if any(_placement(serving)) and _placement(serving) != _placement(volume.serving):
-        check_cluster(context, Capability.MOUNT_POINTS)
     check_service_heads(context, changed)
     if changed == volume:
         return
@@ -74,21 +68,14 @@ def _owner(serving: Serving) -> str:
     return serving.mount.owner if serving.mount else ""
 
 
-def can_check_blank(context: PlanningContext) -> bool:
-    return not hosts_without(context, Capability.BLANK_CHECK)
-
-
 def restrict_mkfs(context: PlanningContext, volume: Volume) -> None:
     """Keeps a `mkfs` that waits for the next attach from overwriting data."""
     serving = volume.serving
     if serving is None or serving.kind is not ServiceKind.MOUNT or serving.mount is None:
         return
     if serving.mount.create and volume.epoch and not (volume.protected or volume.user_attachment()):
-        stays = can_check_blank(context)
-        mount = msgspec.structs.replace(serving.mount, create=stays, if_blank=stays)
+        mount = msgspec.structs.replace(serving.mount, if_blank=True)
         context.records.update(volume, serving=msgspec.structs.replace(serving, mount=mount))
-        if not stays:
-            context.warnings.append(f"the pending --mkfs of volume {volume.name} is cancelled")
 
 
 def check_kind(volume: Volume, kind: ServiceKind) -> None:

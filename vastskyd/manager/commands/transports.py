@@ -8,17 +8,12 @@ from vastskyd.manager.state.space.sector_sizes import differing_disks, sector_by
 from vastskyd.manager.state.space.shortage import list_names
 from vastskyd.manager.state.support import (
     TRANSPORT_HINTS,
-    all_managers,
-    check_cluster,
-    check_hosts,
-    reported_hosts,
 )
 from vastskyd.model.api.requests import SetClusterTransport, SetUnencryptedTransports
 from vastskyd.model.cluster.layouts import UNSAFE_TRANSPORT, has_unsafe_transport
 from vastskyd.model.cluster.records import Encryption, Transport, Volume
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
-from vastskyd.model.state.capabilities import Capability
 
 
 def set_cluster_transport(context: PlanningContext, request: SetClusterTransport) -> None:
@@ -34,8 +29,6 @@ def set_unencrypted_transports(context: PlanningContext, request: SetUnencrypted
         _check_all_encrypted(context)  # a recovery can leave such volumes without the permission
     if request.allowed == allows_transport(context.records.the_cluster(), Transport.ISCSI):
         return
-    if request.allowed:
-        check_cluster(context, Capability.UNENCRYPTED_TRANSPORTS, also=all_managers(context))
     message = f"volumes may {'now' if request.allowed else 'no longer'} use unencrypted transports"
     set_cluster(context, "unencrypted-transports-set", message, allow_unencrypted=request.allowed)
 
@@ -121,5 +114,3 @@ def check_initiators(context: PlanningContext, volume: Volume, *heads: NodeId) -
                 f"{volume.name}",
                 hint=f"on {head}: {TRANSPORT_HINTS[volume.transport]}",
             )
-    if context.records.the_cluster().needs_permission(volume.transport):
-        check_hosts(context, Capability.UNENCRYPTED_TRANSPORTS, reported_hosts(context, heads))

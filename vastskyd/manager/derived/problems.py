@@ -70,6 +70,7 @@ from vastskyd.manager.state.space import sector_sizes
 from vastskyd.manager.state.space.pool_growth import space_warnings
 from vastskyd.manager.state.space.racks import in_too_few_racks
 from vastskyd.manager.state.space.shortage import join_names, list_names
+from vastskyd.manager.state.upgrade import is_outdated
 from vastskyd.model.api.problems import ProblemKind
 from vastskyd.model.api.views import WORST_MAX, Problem, SubjectType
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState, ExtentState
@@ -79,7 +80,7 @@ from vastskyd.model.cluster.keys import load_hint
 from vastskyd.model.cluster.layouts import UNSAFE_TRANSPORT, has_unsafe_transport
 from vastskyd.model.cluster.maintenance import SHUTDOWN_S
 from vastskyd.model.cluster.records import Node, Volume
-from vastskyd.model.protocol.levels import OLDEST_RELEASE
+from vastskyd.model.protocol.levels import describe_outdated
 from vastskyd.model.state.capabilities import ALIGNMENT_FAULT, ALIGNMENT_HINT, Capability
 from vastskyd.model.state.member_report import MemberCondition
 from vastskyd.model.state.reported_state import NodeReportedState
@@ -310,6 +311,10 @@ def _node_problem(
 def _of_node(context: PlanningContext, node: Node) -> Iterator[Problem]:
     problem = partial(_node_problem, context, node)
     node_status = context.node_status[node.id]
+    if node_status.reached_by and is_outdated(context.records, context.older, node.id):
+        message, hint = describe_outdated(node.id, context.older[node.id])
+        yield problem(ProblemKind.NODE_UNREACHABLE, f" {message}", hint)
+        return
     is_planned = _was_taken_over(node) and node.maintenance is not None
     if node.unseen and not is_planned:
         yield problem(ProblemKind.NODE_UNSEEN, *_describe_unseen(context, node))
@@ -433,9 +438,8 @@ def _describe_absence(
 ) -> tuple[str, str]:
     if node_status.reached_by is not None:
         hint = (
-            f"check the network between them, and that it runs vastskyd {OLDEST_RELEASE} or later;"
-            f" if all managers were replaced or renumbered while {node.id} was off, run"
-            " `vastskyctl join TOKEN` on it"
+            "check the network between them; if all managers were replaced or renumbered while"
+            f" {node.id} was off, run `vastskyctl join TOKEN` on it"
         )
         return f"is unreachable from the manager, but {node_status.reached_by} reaches it", hint
     away_s = context.monotonic_s - node_status.since_s

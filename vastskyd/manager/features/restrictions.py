@@ -5,7 +5,6 @@ from typing import Final
 
 import msgspec
 
-from vastskyd.manager.commands.mounts import can_check_blank
 from vastskyd.manager.features.backups import guards as backups
 from vastskyd.manager.features.objects import guards as stores
 from vastskyd.manager.features.objects.state import all_stores, store_of
@@ -93,7 +92,7 @@ def _is_harmless(context: PlanningContext, request: r.ChangeRequest, volume: Vol
         old = context.records.volume(request.volume)
         inherits_mkfs = old.serving and old.serving.mount and old.serving.mount.create
         return volume.id != old.id and not (inherits_mkfs or loses_own_settings(volume, old))
-    return isinstance(request, r.ServeMount) and can_check_blank(context)
+    return isinstance(request, r.ServeMount)
 
 
 def _endangered(context: PlanningContext, request: r.ChangeRequest) -> Iterator[Volume]:

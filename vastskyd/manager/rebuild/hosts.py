@@ -88,6 +88,7 @@ class HostRecords:
             *source.before.secrets.values(),
             *source.before.retired.values(),
             *source.before.backup_targets.values(),
+            *source.before.minimum_level.values(),
             *(source.before.authority.values() if source.managers else ()),
         ):
             self._transaction.put(record)

@@ -38,7 +38,6 @@ from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.kept_legs import keep_last_copies, recovered_kept_at
 from vastskyd.manager.state.lost_legs import is_waiting
 from vastskyd.manager.state.split_brains import split_brain
-from vastskyd.manager.state.support import hosts_without
 from vastskyd.model.cluster.disks import Disk, DiskState, Extent, ExtentState
 from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.histories import ForcedAttach, has_diverged
@@ -50,7 +49,6 @@ from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import DiskId, NodeId, VolumeId
 from vastskyd.model.ondisk.disk_metadata import DiskDescription, ExtentRecord, ExtentRecordState
 from vastskyd.model.protocol.host_inventory import DiskInventory, HostInventory, InventoriedHost
-from vastskyd.model.state.capabilities import Capability
 
 # The running cluster prevails over every other history.
 _RUNNING = 1 << 64
@@ -127,8 +125,6 @@ class _Readmission:
         self._context, self._records, self._hosts = context, context.records, hosts
         self._found = InventoryIndex.of(hosts)
         self._is_paired = bool(self._records.pair)
-        # Releases without a standby manager do not know `Volume.foreign_epoch`.
-        self._may_skip = self._is_paired or not hosts_without(context, Capability.STANDBY_MANAGER)
         self._expected = [e for disk in self._found.disks for e in self._records.extents_on(disk)]
         self._affected = {*self._found.volumes, *(each.volume for each in self._expected)}
         self._affected |= self._found.deleted & self._records.volumes.keys()
@@ -367,7 +363,7 @@ class _Readmission:
         self._attach(replace(volume, foreign_epoch=self._foreign_epoch(volume, old)), old)
 
     def _foreign_epoch(self, volume: Volume, old: Volume | None) -> int:
-        found = self._found.epoch(volume.id) if self._may_skip else 0
+        found = self._found.epoch(volume.id)
         epoch = max(found, old.foreign_epoch if old else 0)
         return epoch if epoch > volume.epoch else 0
 

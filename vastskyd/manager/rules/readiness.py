@@ -155,8 +155,7 @@ def _of_services(context: PlanningContext, volume: Volume, head: NodeId) -> Iter
         yield HeadObstacle(message, allow_hint(head, "units"))
     if serving and status.unlisted_path(serving):
         message = f"{head} does not allow the mount point {serving.path}"
-        if status.has(Capability.MOUNT_POINTS):  # otherwise it needs an upgrade first
-            yield HeadObstacle(message, allow_hint(head, "mount_points"))
+        yield HeadObstacle(message, allow_hint(head, "mount_points"))
     elif serving and (state := mount_point_state(status, serving.path)).fault:
         yield HeadObstacle(state.problem(head), state.remedy(head))
 
@@ -186,10 +185,7 @@ def _of_capabilities(
     context: PlanningContext, volume: Volume, head: NodeId
 ) -> Iterator[HeadObstacle]:
     status, transport = context.node_status[head], volume.transport
-    lacking, unencrypted = status.lacks_for(volume, Role.HEAD), Capability.UNENCRYPTED_TRANSPORTS
-    if context.records.the_cluster().needs_permission(transport) and not status.has(unencrypted):
-        lacking = unencrypted
-    if lacking:
+    if lacking := status.lacks_for(volume, Role.HEAD):
         message = f"{lacking.row.label} is not supported on {head}, where {lacking.row.cause}"
         yield HeadObstacle(
             message,

@@ -24,6 +24,7 @@ from vastskyd.model.cluster.manager_records import (
     Generation,
     JoinSecret,
     KeptCa,
+    MinimumLevel,
     Remembered,
     Retired,
 )
@@ -34,6 +35,7 @@ from vastskyd.model.cluster.volume_settings import with_settings_revision
 from vastskyd.model.device_names import volume_device
 from vastskyd.model.errors import DECODE_ERRORS, DamagedError, NotFoundError
 from vastskyd.model.ids import ClusterId, DiskId, ExtentId, JobId, NodeId, VolumeId
+from vastskyd.model.protocol.levels import LEVEL
 from vastskyd.model.record import Record
 
 R = TypeVar("R", bound=Record)
@@ -69,6 +71,7 @@ class ClusterState:
     backup_targets: dict[str, BackupTarget] = field(default_factory=dict)
     backup_tasks: dict[JobId, BackupTask] = field(default_factory=dict)
     pair: dict[str, Pair] = field(default_factory=dict)
+    minimum_level: dict[str, MinimumLevel] = field(default_factory=dict)
 
     @cached_property
     def indexes(self) -> Indexes:
@@ -225,6 +228,7 @@ _KINDS: dict[type[Record], tuple[str, Callable[[Any], str | int]]] = {
     BackupTarget: ("backup_targets", attrgetter("name")),
     BackupTask: ("backup_tasks", _ID),
     Pair: ("pair", lambda _: "pair"),
+    MinimumLevel: ("minimum_level", lambda _: "level"),
 }
 _BY_KIND = {kind: (record_type, key) for record_type, (kind, key) in _KINDS.items()}
 
@@ -388,6 +392,7 @@ def read(rows: Iterable[tuple[str, str, bytes]]) -> ClusterState:
         for records in decode(record_type, some):
             shared.use_in(records)
             table.update(zip(map(key, records), records, strict=True))
+    _check_level(state)
     _read_enrol_jobs(state)
     return state
 
@@ -406,6 +411,15 @@ def salvage(rows: Iterable[tuple[str, str, bytes]]) -> ClusterState:
 def _check_kind(kind: str) -> None:
     if kind not in _BY_KIND:
         raise DamagedError(f"the store holds records of an unknown kind, {kind}")
+
+
+def _check_level(state: ClusterState) -> None:
+    for each in state.minimum_level.values():
+        if each.level > LEVEL:
+            raise DamagedError(
+                f"the cluster uses features of a later release, with protocol level {each.level}",
+                hint="upgrade vastskyd on this host to the release of the other hosts",
+            )
 
 
 def _read_enrol_jobs(state: ClusterState) -> None:

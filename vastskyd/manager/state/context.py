@@ -86,7 +86,7 @@ class PlanningContext(SpaceContext, frozen=True, kw_only=True):
     `answered` holds the time of each node's last ping reply, and `unanswered` the time of the first
     ping without a reply. Rules add to `to_ping` the nodes that must reply before they can decide.
     `networks_down` maps each unreachable (node, network index) to the time of its failure.
-    `duplicates` and `rivals` are those of `Peers`.
+    `duplicates`, `rivals` and `older` are those of `Peers`.
     A command adds to `warnings` what its user should know, and
     may raise NotYetError while `may_wait` is set.
 
@@ -114,6 +114,7 @@ class PlanningContext(SpaceContext, frozen=True, kw_only=True):
     duplicates: Mapping[NodeId, tuple[str, str]] = {}
     unrecorded_generations: Mapping[DiskId, int] = {}  # see AgeMonitor
     rivals: list[NodeId] = []
+    older: Mapping[NodeId, int] = {}
     warnings: list[str] = []
     important_warnings: list[str] = []
     new_volumes: list[VolumeId] = []  # those that have yet to get the settings of policies

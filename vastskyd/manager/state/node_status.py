@@ -160,9 +160,6 @@ class NodeStatus(msgspec.Struct, frozen=True):
         is_exported = volume.pool and volume.pool.clones  # by QEMU, see alignment.py
         if is_exported and not self.has(Capability.ALIGNMENT) and needs_alignment_check(volume):
             return False
-        bypasses_tls = cluster.needs_permission(volume.transport)
-        if bypasses_tls and not self.has(Capability.UNENCRYPTED_TRANSPORTS):
-            return False
         return not self.lacks_for(volume, Role.HEAD, repair=True) and volume.transport in by
 
     def can_serve(self, volume: Volume, cluster: Cluster) -> bool:

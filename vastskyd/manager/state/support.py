@@ -12,7 +12,7 @@ from vastskyd.manager.state.node_status import unreachable_hint
 from vastskyd.model.cluster.records import Role, Transport, Volume
 from vastskyd.model.errors import ConflictError, VastskyError
 from vastskyd.model.ids import NodeId
-from vastskyd.model.state.capabilities import Capability, Scope
+from vastskyd.model.state.capabilities import Capability
 
 # How to add each transport to a head that lacks it.
 TRANSPORT_HINTS = {
@@ -22,34 +22,8 @@ TRANSPORT_HINTS = {
 }
 
 
-def all_managers(context: PlanningContext) -> tuple[NodeId, ...]:
-    """Returns the current and future managers; none if this one remains the only manager."""
-    cluster = context.records.the_cluster()
-    return (*cluster.managers, *cluster.new_managers)
-
-
 def reported_hosts(context: PlanningContext, nodes: Iterable[NodeId]) -> list[NodeId]:
     return [node for node in nodes if context.node_status[node].report is not None]
-
-
-def hosts_without(
-    context: PlanningContext, capability: Capability, also: Iterable[NodeId] = ()
-) -> list[NodeId]:
-    """Returns the hosts in the capability's scope, or in `also`, that lack it."""
-    scope, nodes, statuses = capability.row.scope, context.records.nodes, context.node_status
-    even_offline = nodes if scope is Scope.ALL else all_managers(context)
-    needed = {*also, *reported_hosts(context, even_offline)}
-    return sorted(node for node in needed if not statuses[node].has(capability))
-
-
-def check_cluster(
-    context: PlanningContext, capability: Capability, what: str = "", also: Iterable[NodeId] = ()
-) -> None:
-    """Raises an error unless the hosts in the capability's scope, and in `also`, have it.
-
-    Before creating the first record that an older manager cannot load, pass `all_managers`.
-    """
-    check_hosts(context, capability, hosts_without(context, capability, also), what)
 
 
 def check_hosts(
@@ -91,17 +65,16 @@ def check_online_hosts(context: PlanningContext) -> None:
 
 
 def check_support(context: PlanningContext, volume: Volume) -> None:
-    """Raises ConflictError if a manager or one of the volume's heads is known to lack something
+    """Raises ConflictError if one of the volume's heads is known to lack something
     that this record needs, and the stored one does not."""
     stored, on = context.records.volumes.get(volume.id), volume.user_attachment()
     heads = volume.standby if on is None else (on.head, *volume.standby)
-    for role, nodes in ((Role.MANAGER, all_managers(context)), (Role.HEAD, heads)):
-        for node in reported_hosts(context, nodes):
-            for capability in context.node_status[node].lacks:
-                row = capability.row
-                is_new = row.volumes(volume) and not (stored and row.volumes(stored))
-                if is_new and role in row.roles:
-                    raise unsupported(capability, [node])
+    for node in reported_hosts(context, heads):
+        for capability in context.node_status[node].lacks:
+            row = capability.row
+            is_new = row.volumes(volume) and not (stored and row.volumes(stored))
+            if is_new and Role.HEAD in row.roles:
+                raise unsupported(capability, [node])
 
 
 def check_heads(context: PlanningContext, volume: Volume, heads: Iterable[NodeId]) -> None:
@@ -109,23 +82,6 @@ def check_heads(context: PlanningContext, volume: Volume, heads: Iterable[NodeId
     for head in reported_hosts(context, heads):
         if capability := context.node_status[head].lacks_for(volume, Role.HEAD):
             raise unsupported(capability, [head])
-
-
-def check_new_managers(context: PlanningContext, nodes: Iterable[NodeId]) -> None:
-    """Raises ConflictError if one of the nodes would drop records, or fail to load them."""
-    for node in reported_hosts(context, nodes):
-        for capability in context.node_status[node].lacks:
-            if Role.MANAGER in capability.row.roles and is_in_use(context, capability):
-                raise unsupported(capability, [node], f"{capability.row.label}, which is in use,")
-
-
-def is_in_use(context: PlanningContext, capability: Capability) -> bool:
-    row, records = capability.row, context.records
-    return bool(
-        row.cluster(records.the_cluster())
-        or any(job.kind in row.jobs for job in records.jobs.values())
-        or any(row.volumes(each) for each in records.volumes.values())
-    )
 
 
 def unsupported(capability: Capability, nodes: Iterable[NodeId], what: str = "") -> ConflictError:

@@ -222,13 +222,6 @@ class ProblemKind(StrEnum):
         "The standby manager is online, but lacks a current copy of the manager's records.",
         phrases=("has an outdated copy of the records",),
     )
-    TAKEOVER_UNSUPPORTED = Row(
-        "takeover-unsupported",
-        Severity.WARNING,
-        Remedy.PAIR,
-        "A host runs a release that does not know the standby manager.",
-        phrases=("would not follow a takeover",),
-    )
     FENCE_FAILS = Row(
         "fence-fails",
         Severity.WARNING,

@@ -1,9 +1,9 @@
 """Defines the manager's records of backup targets, schedules and the work of backup jobs."""
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from enum import StrEnum
-from typing import ClassVar, Final
+from typing import Final
 
 from vastskyd.model.backup_access import BackupAccess
 from vastskyd.model.errors import ConflictError, InvalidError
@@ -83,8 +83,6 @@ KEEP_MEMBERS: Final = tuple(f"keep_{name}" for name in Keep.__struct_fields__)
 class BackupSchedule(SparseRecord):
     """Backups are due at `first_s` plus multiples of `every_s`, counted in local time."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"full_every_s": 3, "namesakes": 3}
-
     every_s: Duration
     first_s: PointInTime
     due_s: PointInTime
@@ -100,17 +98,6 @@ class BackupSchedule(SparseRecord):
 
 class BackupPlan(SparseRecord):
     """The schedule and the last results of a volume's backups to one target."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "names": 3,
-        "size_bytes": 3,
-        "legs": 3,
-        "full_s": 3,
-        "mismatch": 3,
-        "mismatched": 3,
-        "suspect_s": 4,
-        "cause": 7,
-    }
 
     target: str
     schedule: BackupSchedule | None = None
@@ -162,8 +149,6 @@ class RetainedBackups(SparseRecord):
 class BackupTarget(SparseRecord):
     """A place for backups. It is recorded only after a head has opened its catalog."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"retained": 3}
-
     name: str
     access: BackupAccess
     head: NodeId
@@ -182,10 +167,6 @@ class BackupSource(SparseRecord):
 
 class Origin(SparseRecord):
     """The backups from which a standby volume or an incomplete restore is written."""
-
-    ADDED: ClassVar[Mapping[str, int]] = dict.fromkeys(
-        ("follows", "alone", "forced", "main_id", "follower_count"), 8
-    )
 
     target: str
     """The target's name."""
@@ -233,8 +214,6 @@ class Operation(StrEnum):
 class BackedUpVolume(SparseRecord):
     """What a backup records of its volume. Values that are read from a target are not trusted."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"labels": 7}
-
     id: VolumeId
     name: str
     size_bytes: int
@@ -268,12 +247,6 @@ class UnreadableVolume(Record):
 
 class Work(SparseRecord):
     """An operation and its arguments. Repeating it after an interruption is harmless."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {
-        **dict.fromkeys(("compare", "lag_s", "update", "applied"), 3),
-        **dict.fromkeys(("identity", "name", "suspect_s"), 4),
-        **dict.fromkeys(("follows", "followers", "alone"), 8),
-    }
 
     operation: Operation
     target: str
@@ -334,16 +307,6 @@ class BackupRun(SparseRecord):
 
 class BackupTask(SparseRecord):
     """The state of a running job that works on a target. It is deleted when the job ends."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "legs": 3,
-        "full": 3,
-        "targets": 3,
-        "note": 3,
-        "origin": 3,
-        "again": 4,
-        **dict.fromkeys(("leader", "failure", "new_names", "named_only"), 8),
-    }
 
     id: JobId
     number: int

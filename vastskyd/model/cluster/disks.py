@@ -1,8 +1,6 @@
 """Defines the manager's immutable records of disks and their extents."""
 
-from collections.abc import Mapping
 from enum import StrEnum
-from typing import ClassVar
 
 from vastskyd.model.cluster.flushes import FlushProfile
 from vastskyd.model.cluster.smart import SmartHistory
@@ -29,25 +27,6 @@ EVACUATING = frozenset({DiskState.FAILING, DiskState.DRAINING})
 
 class Disk(SparseRecord):
     """An enrolled disk."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "sector_bytes": 1,
-        "wipe": 1,
-        "automatic": 1,
-        "reported": 1,
-        "disk_class": 2,
-        "integrity": 3,
-        "flush": 3,
-        "history": 5,
-        "obsolete": 5,
-        "undeleted": 5,
-        "overwrites": 5,
-        "hung": 5,
-        "bad_sectors": 5,
-        "generation": 6,
-        "copy_generation": 6,
-        "stamp": 6,
-    }
 
     id: DiskId
     node: NodeId
@@ -113,15 +92,6 @@ class ExtentState(StrEnum):
 
 class Extent(SparseRecord):
     """A range of a disk that is, or was, a leg of a segment."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "kept_at": 5,
-        "damaged": 5,
-        "bad_sectors": 5,
-        "repaired": 5,
-        "left_s": 6,
-        "accepted": 6,
-    }
 
     id: ExtentId
     disk: DiskId

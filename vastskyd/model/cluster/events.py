@@ -1,8 +1,6 @@
 """Defines the entries of the cluster's event log."""
 
-from collections.abc import Mapping
 from enum import StrEnum
-from typing import ClassVar
 
 from vastskyd.model.record import PointInTime, Record
 
@@ -15,8 +13,6 @@ class Severity(StrEnum):
 
 class Event(Record):
     """An entry of the cluster's event log."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"user": 3, "cause": 7}
 
     number: int
     """The event's sequence number."""

@@ -1,7 +1,6 @@
 """Defines what a host stores about itself and its cluster (node.json)."""
 
-from collections.abc import Mapping, Sequence
-from typing import ClassVar
+from collections.abc import Sequence
 
 from vastskyd.model.cluster.histories import History
 from vastskyd.model.cluster.records import Role
@@ -21,8 +20,6 @@ class Identity(Record):
     """A host's identity. `addresses` has one address for each data network. If the cluster has
     several managers, they are all in `managers`, and `manager` is one of them. A host follows
     the `standby_manager` when that takes over."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"history": 5, "standby_manager": 8}
 
     cluster: ClusterId
     cluster_name: str

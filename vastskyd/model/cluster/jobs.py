@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 from enum import Flag, StrEnum, auto
-from typing import ClassVar, Final
+from typing import Final
 
 import msgspec
 
@@ -144,8 +144,6 @@ class JobState(StrEnum):
 class Job(Record):
     """A long-running operation."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"node": 2, "waiting": 4}
-
     id: JobId
     """The job's id, 16 hexadecimal digits."""
     kind: JobKind
@@ -190,13 +188,11 @@ class Job(Record):
 
     def goes_on_as(self, seen: "Job | None") -> bool:
         """Returns whether the job still runs and has not changed since it was `seen`. Ignores its
-        rate, which changes all the time, its start, which D-Bus rounds, and `waiting`, which
-        release 0.5.0 does not receive."""
+        rate, which changes all the time, and its start, which D-Bus rounds."""
         if self.state is not JobState.RUNNING:
             return False
         return seen is None or seen == msgspec.structs.replace(
             self,
-            waiting=seen.waiting,
             started_s=seen.started_s,
             rate_bytes=seen.rate_bytes,
             expected_end_s=seen.expected_end_s,

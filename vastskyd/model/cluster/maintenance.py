@@ -2,7 +2,6 @@
 
 from collections.abc import Mapping
 from enum import StrEnum
-from typing import ClassVar
 
 from vastskyd.model.ids import NodeId, VolumeId
 from vastskyd.model.record import Duration, PointInTime, SparseRecord
@@ -41,17 +40,6 @@ class KeptLegs(StrEnum):
 
 class Maintenance(SparseRecord):
     """While a node has this record, its copies are not rebuilt elsewhere."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "released": 2,
-        "shutting_down": 2,
-        "life": 2,
-        "began_offline": 3,
-        **dict.fromkeys(("departs_until_s", "stopped", "replacing", "successor", "manager"), 4),
-        "for_s": 7,
-        "joint": 8,
-        "kept_legs": 8,
-    }
 
     until_s: PointInTime
     """When the maintenance expires."""

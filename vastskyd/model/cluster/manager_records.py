@@ -1,7 +1,6 @@
 """Defines the manager's internal records, in addition to those in records.py."""
 
 from collections.abc import Mapping
-from typing import ClassVar
 
 from vastskyd.model.ages import TERMS_MAX, Terms
 from vastskyd.model.cluster.records import Role
@@ -13,8 +12,6 @@ STORAGE_ONLY = frozenset({Role.STORAGE})
 
 class Retired(SparseRecord):
     """A disk that was retired. `auto_enroll` does not enrol it again."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"unseen": 5, "history": 5}
 
     disk: DiskId
     node: NodeId
@@ -56,8 +53,6 @@ class JoinSecret(SparseRecord):
 class Remembered(SparseRecord):
     """A request that was executed with an idempotency key."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"warnings": 7}
-
     key: str
     digest: str
     """A digest of the request."""
@@ -70,8 +65,6 @@ class Remembered(SparseRecord):
 class KeptCa(SparseRecord):
     """The cluster CA's files by name. Stored only if there are several managers."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"holder": 2}
-
     texts: Mapping[str, str]
     holder: str = ""
     """The last leader that confirmed that it has these files on its own disk."""
@@ -79,13 +72,6 @@ class KeptCa(SparseRecord):
 
 class Generation(SparseRecord):
     """The number of manager starts. It forms the upper half of each revision."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "terms": 6,
-        "outdated_by": 6,
-        "former_terms": 8,
-        "witnesses": 8,
-    }
 
     number: int
     terms: Terms = ()
@@ -106,10 +92,17 @@ class Generation(SparseRecord):
         return (*self.former_terms, *self.terms)[-TERMS_MAX:]
 
 
+class MinimumLevel(SparseRecord):
+    """The protocol level that all hosts need, because the cluster has used a feature of it.
+
+    It is a kind of its own, so that releases below level 9 refuse the database too.
+    """
+
+    level: int
+
+
 class Access(SparseRecord):
     """A copy of what a rebuild must not take from other hosts. It is stored beside the database."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"auto_managers": 5}
 
     cluster: ClusterId
     roles: Mapping[NodeId, tuple[Role, ...]]

@@ -5,9 +5,8 @@ volume's own segments. From then on the volume is one thin device of the pool, a
 another. Stored and transmitted members call the thin metadata `map`.
 """
 
-from collections.abc import Mapping
 from enum import StrEnum
-from typing import ClassVar, Protocol
+from typing import Protocol
 
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.record import Duration, PointInTime, SparseRecord
@@ -124,8 +123,6 @@ def thin_clone_devices(device: int) -> tuple[int, int]:
 class SnapshotSchedule(SparseRecord):
     """How often a volume gets automatic snapshots, and how many of them are kept."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"failure": 2, "failed_s": 8}
-
     every_s: Duration
     keep: int
     failure: str = ""
@@ -142,16 +139,6 @@ class PoolCondition(StrEnum):
 
 class Pool(SparseRecord):
     """A volume's pool, as the manager records it."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "pending": 2,
-        "thin_clones": 2,
-        "backups": 2,
-        "unzeroed": 2,
-        "block_bytes": 2,
-        "skipped": 4,
-        "group": 4,
-    }
 
     device: int
     """The thin device that is the volume."""

@@ -3,9 +3,8 @@
 `epoch` counts a volume's attachments. Times are the manager's, and are never compared across hosts.
 """
 
-from collections.abc import Mapping
 from enum import StrEnum
-from typing import ClassVar, Final
+from typing import Final
 
 import msgspec
 
@@ -26,7 +25,6 @@ from vastskyd.model.cluster.uses import Use
 from vastskyd.model.ids import ClusterId, DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.move_history import MoveHistory
 from vastskyd.model.record import PointInTime, SparseRecord
-from vastskyd.model.volume_fields import VOLUME_FIELDS
 
 
 class Role(StrEnum):
@@ -91,32 +89,6 @@ class CacheMode(StrEnum):
 
 
 class Cluster(SparseRecord):
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "ca": 1,
-        "transport": 1,
-        "managers": 1,
-        "new_managers": 1,
-        "abandoned_managers": 3,
-        "key_id": 2,
-        "cache": 2,
-        "key_choices": 3,
-        "sealing_key": 3,
-        "copies": 3,
-        "policies": 4,
-        "auto_managers": 4,
-        "managers_error": 4,
-        "former_managers": 5,
-        "departed_managers": 5,
-        "history": 5,
-        "forced_attaches": 5,
-        "allow_unencrypted": 6,
-        "revoked_keys": 6,
-        "managers_failures": 7,
-        "managers_failed_s": 7,
-        "suspect_managers": 7,
-        "standby_manager": 8,
-    }
-
     id: ClusterId
     name: str
     manager: NodeId
@@ -172,19 +144,6 @@ class Cluster(SparseRecord):
 
 
 class Node(SparseRecord):
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "certified_from_s": 1,
-        "certified_until_s": 1,
-        "key": 1,
-        "host": 1,
-        "lost": 1,
-        "maintenance": 1,
-        "edited": 3,
-        "before_stop": 5,
-        "outsider": 8,
-        "powered_off": 8,
-    }
-
     id: NodeId
     roles: tuple[Role, ...]
     addresses: tuple[str, ...]
@@ -219,6 +178,8 @@ class Node(SparseRecord):
     outsider: bool = False
     """The node is unseen, and has no certificate from this cluster's CA, as after a founding from
     disks. If it is a manager of the old cluster, it cannot learn of this one."""
+    level: int = 0
+    """The protocol level of its release; 0 if not known."""
 
     @property
     def is_stopped(self) -> bool:
@@ -253,8 +214,6 @@ class LegState(StrEnum):
 class Leg(SparseRecord):
     """One copy of a segment."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"transport": 1, "moving_to": 2, "unproven": 5}
-
     extent: ExtentId
     state: LegState
     since_s: PointInTime = 0.0
@@ -277,8 +236,6 @@ class LayoutChange(SparseRecord):
     state BEHIND.
     """
 
-    ADDED: ClassVar[Mapping[str, int]] = {"parity": 2}
-
     layout: Layout
     legs: tuple[Leg, ...]
     parity: Parity | None = None
@@ -286,15 +243,6 @@ class LayoutChange(SparseRecord):
 
 class Segment(SparseRecord):
     """A part of a volume, or a journal, that is protected independently."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "layout": 1,
-        "change": 1,
-        "map_bytes": 1,
-        "parity": 2,
-        "copies": 2,
-        "unreadable": 3,
-    }
 
     index: int
     length_bytes: int
@@ -347,8 +295,6 @@ class AttachmentState(StrEnum):
 
 
 class Attachment(SparseRecord):
-    ADDED: ClassVar[Mapping[str, int]] = {"boot_id": 2, "origin": 5, "due_s": 6, "history": 7}
-
     head: NodeId
     epoch: int
     state: AttachmentState
@@ -396,10 +342,6 @@ class Attachment(SparseRecord):
 
 class Volume(SparseRecord):
     """The manager's record of a volume. Each field has a row in `VOLUME_FIELDS`."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {
-        name: field.level for name, field in VOLUME_FIELDS.items() if field.level
-    }
 
     id: VolumeId
     name: str

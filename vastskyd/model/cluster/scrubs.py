@@ -1,16 +1,11 @@
 """Defines the records of a volume's running scrub, and of its last completed one."""
 
-from collections.abc import Mapping
-from typing import ClassVar
-
 from vastskyd.model.ids import ExtentId, JobId
 from vastskyd.model.record import PointInTime, Record, SparseRecord
 
 
 class Scrub(SparseRecord):
     """A running scrub. Its results cover the segments before `segment`."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"rewrite_parity": 2, "keep": 3, "keep_name": 3}
 
     job: JobId
     epoch: int

@@ -3,9 +3,8 @@ SMB and other services that follow it from head to head."""
 
 import ipaddress
 import re
-from collections.abc import Mapping
 from enum import StrEnum
-from typing import ClassVar, Final
+from typing import Final
 
 from vastskyd.model.cluster.digests import digest_of
 from vastskyd.model.cluster.objects.stores import StorePart
@@ -39,8 +38,6 @@ class ServiceState(StrEnum):
 class Mount(SparseRecord):
     """The head mounts the volume's file system."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"if_blank": 6, "path": 8, "options": 8}
-
     create: bool = False
     """Whether to create an ext4 file system if the volume has no signature. The manager clears this
     after the first mount, so that a damaged file system is never overwritten."""
@@ -59,8 +56,6 @@ class Mount(SparseRecord):
 class NfsNetwork(SparseRecord):
     """NFS clients that may mount a share."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"all_squash": 5, "insecure": 5}
-
     network: str
     """In canonical form, with a prefix length."""
     read_only: bool = False
@@ -71,8 +66,6 @@ class NfsNetwork(SparseRecord):
 
 class ShareUser(SparseRecord):
     """An SMB account that exists only in one share."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"read_only": 5}
 
     name: str
     uid: int
@@ -102,8 +95,6 @@ class Domain(SparseRecord):
 class Share(SparseRecord):
     """The file servers of a mounted volume."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"streams": 5, "time_machine": 5, "domain": 5}
-
     nfs: tuple[NfsNetwork, ...] = ()
     smb: bool = False
     users: tuple[ShareUser, ...] = ()
@@ -121,15 +112,6 @@ class Share(SparseRecord):
 
 class Serving(SparseRecord):
     """The services of a volume. Without `mount`, it is served over iSCSI."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "gateway": 2,
-        "mount": 2,
-        "units": 2,
-        "share": 2,
-        "store": 2,
-        "host_network": 7,
-    }
 
     initiators: tuple[str, ...]
     """The IQNs of the allowed iSCSI initiators."""

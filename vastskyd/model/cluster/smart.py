@@ -4,9 +4,7 @@ Only a failing health status causes data to be moved. Warnings are informational
 work for years with such values.
 """
 
-from collections.abc import Mapping
 from enum import StrEnum
-from typing import ClassVar
 
 import msgspec
 
@@ -29,8 +27,6 @@ class SmartErrors(Record):
 
 class SmartReading(Record):
     """A disk's SMART data. Values that the disk does not report are None."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"long_retries": 6}
 
     health: SmartHealth
     reason: str = ""

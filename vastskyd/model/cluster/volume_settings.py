@@ -22,18 +22,10 @@ KEPT_BY_COMPACTION: Final = tuple(
     name for name, field in VOLUME_FIELDS.items() if field.kept in (Kept.COMPACTED, Kept.ALWAYS)
 )
 
-_STORED_SINCE_LEVEL: Final = 2
 _StoredFields: Any = msgspec.defstruct(
     "_StoredFields",
     [(f.name, f.type, f.default) for f in msgspec.structs.fields(Volume) if f.name in STORED],
     bases=(SparseRecord,),
-    namespace={
-        "ADDED": {
-            name: field.level
-            for name, field in VOLUME_FIELDS.items()
-            if field.stored and field.level > _STORED_SINCE_LEVEL
-        }
-    },
 )
 
 

@@ -5,9 +5,7 @@ database to be rebuilt (manager/rebuild): each extent records its volume's prope
 segment's legs.
 """
 
-from collections.abc import Mapping
 from enum import StrEnum
-from typing import ClassVar
 
 import msgspec
 
@@ -47,18 +45,6 @@ class ExtentRecord(RecoveryMetadata, kw_only=True):
 
 class DiskDescription(SparseRecord):
     """The complete metadata of a disk. Extents and clean ranges do not overlap."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "required_features": 1,
-        "zeroed": 2,
-        "disk_class": 2,
-        "flush": 3,
-        "history": 5,
-        "stamp": 6,
-        "witnessed": 6,
-        "outdated": 6,
-        "reverted_to": 6,
-    }
 
     cluster: ClusterId
     disk: DiskId

@@ -4,9 +4,8 @@ Only the manager's own vastskyd sends the requests defined here. Other nodes are
 the certificate of their session.
 """
 
-from collections.abc import Mapping
 from datetime import UTC, datetime
-from typing import ClassVar, Final
+from typing import Final
 
 from vastskyd.model.api.requests import ChangeRequest
 from vastskyd.model.ca_change import CaChange, CaStep
@@ -105,14 +104,11 @@ class ChangeAddresses(ChangeRequest):
 
 class ShownCertificate(Record):
     """A certificate that a node presented. `key` is the digest of its public key, and `restored`
-    says that it contains RESTORED_NAME. Only releases before 0.8.0 use `joined`."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"restored": 6}
+    says that it contains RESTORED_NAME."""
 
     node: NodeId
     life: Validity
     key: str = ""
-    joined: bool = False
     restored: bool = False
 
 

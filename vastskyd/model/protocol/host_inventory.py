@@ -4,7 +4,6 @@ All of it comes from the host's kernel, its disks and its own identity.
 """
 
 from collections.abc import Mapping
-from typing import ClassVar
 
 import msgspec
 
@@ -37,8 +36,6 @@ class ExportServerInventory(SparseRecord):
 class ExportInventory(SparseRecord):
     """An export. `export_key` is the secret part of its name."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"transport": 1}
-
     head: NodeId
     extent: ExtentId
     epoch: int
@@ -53,8 +50,6 @@ class SegmentInventory(SparseRecord):
     receive all writes; they count only if the disk metadata lists them.
     """
 
-    ADDED: ClassVar[Mapping[str, int]] = {"others": 1}
-
     index: int
     in_sync: tuple[ExtentId, ...]
     others: tuple[ExtentId, ...] = ()
@@ -62,8 +57,6 @@ class SegmentInventory(SparseRecord):
 
 class StackInventory(SparseRecord):
     """A volume's device stack on a head. `exposed`: the top device exists and is writable."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"share": 2, "grants": 2}
 
     volume: VolumeId
     epoch: int
@@ -81,8 +74,6 @@ class HostInventory(SparseRecord):
     `revision` identifies its last desired state, or is 0 if it has received none since its daemon
     started. `unreadable` describes enrolled disks that cannot be read.
     """
-
-    ADDED: ClassVar[Mapping[str, int]] = {"key_ids": 3, "witnessed": 6, "leader": 6, "has_copy": 8}
 
     node: NodeId
     roles: tuple[Role, ...]

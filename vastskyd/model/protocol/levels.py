@@ -1,10 +1,7 @@
-"""Adapts records for peers that run an older release.
+"""Defines the protocol level, which each side sends in the hello, and the encoding of requests."""
 
-Each side sends its protocol level in the hello. A release that adds fields to records raises
-`LEVEL` and lists them in the record's `ADDED`. Peers ignore unknown fields, but a user's request
-that needs one is refused, because the peer would do something other than what was requested.
-"""
-
+from collections.abc import Iterator, Mapping
+from functools import cache
 from typing import Any, Final
 
 import msgspec
@@ -16,72 +13,91 @@ from vastskyd.model.errors import (
     SupersededError,
     VastskyError,
 )
+from vastskyd.model.ids import NodeId
+from vastskyd.model.protocol import previous_release
 from vastskyd.model.record import Record
 
-OLDEST: Final = 5
-"""The lowest level of a peer. Stored records of all levels stay readable."""
-OLDEST_RELEASE: Final = "0.7.0"
-LEVEL: Final = 8
-"""The level of this release. A feature gate compares with the level that introduced the feature,
-never with this one."""
+LEVEL: Final = 9
+"""Each release raises it by one. A peer must have at least the previous one."""
+OLDEST: Final = LEVEL - 1
 
 
-def adapt_request(request: Record, level: int | None) -> Any:
-    """Returns the request without the fields that the peer does not support. Without a hello, its
-    level is None.
+def release_of(level: int) -> str:
+    return f"0.{level + 2}.0"
 
-    Raises ConflictError if the request uses one of them.
+
+def describe_outdated(node: NodeId, level: int) -> tuple[str, str]:
+    """Returns why a node of this level is refused, without the node's name, and the remedy."""
+    runs, current = f"runs vastskyd {release_of(level)}", release_of(LEVEL)
+    if level >= OLDEST:
+        return f"{runs}, but the cluster uses features of {current}", f"upgrade vastskyd on {node}"
+    return f"{runs}, which cannot work beside {current}", (
+        f"upgrade {node} offline: stop its programs and vastskyd, install the packages, and reboot"
+        ' it; see "Upgrading an older release" in the manual'
+    )
+
+
+def without_defaults(value: Any) -> Any:
+    """Omits the fields that have their defaults. A release that lacks such a field then accepts
+    the request, and computes the same digest.
+
+    msgspec's `omit_defaults` compares by identity, so it would keep a decoded 0.0.
     """
-    if level is None:
-        return without_unused_fields(request)
-    for part in (request, *getattr(request, "add_nfs", ()), *(getattr(request, "nfs", ()) or ())):
-        for member, since in part.ADDED.items():
-            if since > level and member not in part.ADVISORY and not _has_default(part, member):
-                raise ConflictError(
-                    f"the other host runs an older vastskyd, which does not support {member!r}",
-                    hint="upgrade vastskyd there first; `vastskyd --version` shows the version",
-                )
-    # All releases reject unknown fields in user requests.
-    unknown = {member for member, since in request.ADDED.items() if since > level}
-    return _without(request, unknown) if unknown else request
-
-
-def without_unused_fields(value: Any) -> Any:
-    """Omits added fields that have their defaults, so that all releases encode the value alike."""
-    if isinstance(value, Record):
-        value = _without(value, {each for each in value.ADDED if _has_default(value, each)})
+    if isinstance(value, Record) and not value.__struct_config__.array_like:
+        return {key: without_defaults(member) for key, member in _set_fields(value)}
     if isinstance(value, tuple | list):
-        return [without_unused_fields(item) for item in value]
-    if isinstance(value, dict):
-        return {key: without_unused_fields(item) for key, item in value.items()}
+        return [without_defaults(item) for item in value]
+    if isinstance(value, Mapping):
+        return {key: without_defaults(item) for key, item in value.items()}
     return value
 
 
-def with_fixed_copies(request: Record) -> Record:
-    """Replaces a request for the cluster's default number of copies as stored digests expect."""
-    if getattr(request, "copies", None) != 0:
-        return request
-    fixed = msgspec.structs.replace(request, copies=2)
-    return fixed if _has_default(fixed, "copies") else request
+def new_feature(request: Record) -> str:
+    """Describes the first part of the request that the previous release lacks; empty if none."""
+    for name in _used_names(request) if previous_release.NEW else ():
+        if name in previous_release.NEW:
+            kind, _, field = name.partition(".")
+            return f"the option {field!r}" if field else f"the request {kind}"
+    return ""
 
 
-def _without(record: Record, omitted: set[str]) -> Any:
-    keys = record.__struct_encode_fields__  # type: ignore[attr-defined, unused-ignore]
-    names = zip(record.__struct_fields__, keys, strict=True)
-    members = {key: getattr(record, name) for name, key in names if name not in omitted}
-    return list(members.values()) if record.__struct_config__.array_like else members
+def needs_upgrade_error(feature: str, nodes: str) -> ConflictError:
+    return ConflictError(
+        f"{feature} is new in vastskyd {release_of(LEVEL)}, and needs that release on {nodes}",
+        hint="upgrade the remaining hosts first, or remove a lost one with `vastskyctl node remove"
+        " NODE`",
+    )
 
 
-def _has_default(record: Record, member: str) -> bool:
-    field = next(field for field in msgspec.structs.fields(record) if field.name == member)
-    default = field.default
-    if field.default_factory is not msgspec.NODEFAULT:
-        default = field.default_factory()
-    return bool(getattr(record, member) == default)
+def _used_names(value: Any) -> Iterator[str]:
+    """Yields "Type" for each record in the value, and "Type.field" for each field that is set."""
+    if isinstance(value, Record):
+        yield (kind := type(value).__name__)
+        for key, member in _set_fields(value):
+            yield f"{kind}.{key}"
+            yield from _used_names(member)
+    elif isinstance(value, tuple | list | Mapping):
+        for item in value.values() if isinstance(value, Mapping) else value:
+            yield from _used_names(item)
+
+
+def _set_fields(record: Record) -> Iterator[tuple[str, Any]]:
+    """Yields the encoded name and the value of each field that differs from its default."""
+    for name, key, default in _defaults(type(record)):
+        if (member := getattr(record, name)) != default:
+            yield key, member
+
+
+@cache
+def _defaults(kind: type[Record]) -> list[tuple[str, str, object]]:
+    def default_of(field: msgspec.structs.FieldInfo) -> object:
+        factory = field.default_factory
+        return field.default if factory is msgspec.NODEFAULT else factory()
+
+    return [(f.name, f.encode_name, default_of(f)) for f in msgspec.structs.fields(kind)]
 
 
 def error_code(error: VastskyError) -> str:
-    # Only peers that name their history cause the last two.
     if isinstance(error, RefusedError | SupersededError | RivalError):
         return error.peer_code
     return error.code

@@ -1,8 +1,5 @@
 """Defines the requests that hosts send each other, and the methods of the peer protocol."""
 
-from collections.abc import Mapping
-from typing import ClassVar
-
 import msgspec
 
 from vastskyd.model.ages import Stamp, Terms
@@ -85,9 +82,6 @@ class EndPaths(Record):
     BusyError: such writes are still in flight.
     """
 
-    ADDED: ClassVar[Mapping[str, int]] = {"terms": 6}
-    ADVISORY: ClassVar[frozenset[str]] = frozenset({"terms"})
-
     extent: ExtentId
     epoch: int
     terms: Terms = ()
@@ -97,9 +91,6 @@ class EndPaths(Record):
 class FlushPaths(Record):
     """Head to storage host, instead of EndPaths if an earlier or the next connection is write-back:
     also flush the disk, and set the export's mode. Answer: Flushed."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"terms": 6}
-    ADVISORY: ClassVar[frozenset[str]] = frozenset({"terms"})
 
     extent: ExtentId
     epoch: int
@@ -363,8 +354,6 @@ class Belonging(Record):
     its current `key`: the manager that renews one may have an earlier clock. `revoked` lists the
     keys of its former machines, whose certificates may have any date."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"key": 5, "revoked": 6}
-
     node: NodeId
     from_s: PointInTime = 0.0
     key: str = ""
@@ -413,14 +402,12 @@ class PatchReport(SendReport):
     volumes: tuple[VolumeId, ...]
 
 
-class Join(UserRequest):
+class Join(UserRequest, omit_defaults=True):
     """A host without a certificate asks to join with a token's secret. `csr_pem` is a PKCS#10
     request, whose subject is ignored. `host` is the full host name if `node` was derived from it;
     the manager then chooses another name if two hosts would get the same. `replace`: take the place
     of an unreachable node of that name. `survivor`: the host is a node of this cluster, but does
     not know the token's CA. Answer: Joined."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"host": 1, "replace": 1, "survivor": 5}
 
     secret: str
     node: NodeId
@@ -432,11 +419,11 @@ class Join(UserRequest):
     host: str = ""
     replace: bool = False
     survivor: bool = False
+    level: int = 0
+    """The host's protocol level; 0 if it is below 9."""
 
 
 class Joined(Record):
-    ADDED: ClassVar[Mapping[str, int]] = {"warnings": 5}
-
     cluster: ClusterId
     cluster_name: str
     node: NodeId

@@ -1,7 +1,7 @@
 """Defines the backup work in a head's desired state, and what the head reports of it."""
 
-from collections.abc import Mapping, Sequence
-from typing import ClassVar, Final, Self
+from collections.abc import Sequence
+from typing import Final, Self
 
 from vastskyd.model.cluster.backups import (
     NAMES_MAX,
@@ -27,8 +27,6 @@ class BackupsDesiredState(SparseRecord):
 class RunInput(SparseRecord):
     """What a head passes to the program of a run. Ranges are offsets and lengths in bytes."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"rate_max_kib_s": 6}
-
     work: Work
     mapped: tuple[tuple[int, int], ...] = ()
     """Where the snapshot has data."""
@@ -40,8 +38,6 @@ class RunInput(SparseRecord):
 
 class FoundBackup(SparseRecord):
     """A complete backup on a target."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"labels": 7, "follows": 8, "followers": 8}
 
     id: str
     volume_id: str
@@ -92,13 +88,6 @@ class RepositoryStatus(SparseRecord):
 
 
 class RunStatus(SparseRecord):
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "repositories": 3,
-        "compared": 3,
-        "rivals": 4,
-        "followers": 8,
-    }
-
     id: str
     started: bool = True
     """False if its start was interrupted, and has to be repeated."""

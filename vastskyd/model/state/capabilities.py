@@ -1,4 +1,4 @@
-"""Lists what a host's release or kernel may lack, and what needs it.
+"""Lists what a host's kernel may lack, and what needs it.
 
 Placement, failover, the refusals in `manager/state/support.py` and the table in the upgrade guide
 are derived from these rows.
@@ -10,22 +10,14 @@ from typing import Final
 
 import msgspec
 
-from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.layouts import BASIC_LAYOUTS, needs_alignment_check, uses_parity
-from vastskyd.model.cluster.records import Cluster, Role, Volume
+from vastskyd.model.cluster.records import Role, Volume
 from vastskyd.model.state.reported_state import ALIGNMENT_CHECK, BAD_BLOCK_LOG, NodeReportedState
 
 ALIGNMENT_FAULT: Final = "mishandles misaligned direct I/O"
 ALIGNMENT_HINT: Final = (
     "install vastskyd 0.9.0 or later and the kernel modules raid0, dm-delay and dm-zero, and reboot"
 )
-
-
-class Scope(Enum):
-    """The hosts that must have a capability before a request can start to use it."""
-
-    NONE = "none"
-    ALL = "all hosts"
 
 
 def _never(_: object) -> bool:
@@ -45,94 +37,24 @@ def needs_reported_hosts(volume: Volume) -> object:
 class Row(msgspec.Struct, frozen=True):
     label: str
     """The subject of "... is not supported"."""
-    release: str = ""
-    """The release that added it; empty for a capability of the kernel."""
-    scope: Scope = Scope.NONE
     roles: tuple[Role, ...] = ()
     """The roles in which a host needs it once it is in use."""
     volumes: Callable[[Volume], object] = _never
     """Selects the volumes that use it."""
     for_repair: bool = True
     """Whether a head also needs it to repair or back up a detached volume."""
-    cluster: Callable[[Cluster], object] = _never
-    """Whether the cluster's own settings use it."""
-    jobs: tuple[JobKind, ...] = ()
-    """The jobs that a manager cannot load without it."""
     shown_by: Callable[[NodeReportedState], bool] = _never
     """Detects a capability of the kernel, which reports do not name."""
     values: tuple[str, ...] = ()
     """The settings that a head cannot use without it, for `NodeView.unsupported`."""
-    cause: str = "an older vastskyd runs"
-    hint: str = "upgrade vastskyd there first: `vastskyctl status` lists the releases"
-
-
-_MANAGER_AND_HEAD: Final = (Role.MANAGER, Role.HEAD)
+    cause: str = "vastskyd has not reported yet"
+    hint: str = "try again"
 
 
 class Capability(Enum):
-    """Hosts report the members' names, so a released name must not change."""
-
     def __init__(self, row: Row) -> None:
         self.row = row
 
-    SALVAGE = Row(
-        "salvaging lost blocks",
-        "0.8.0",
-        Scope.ALL,
-        roles=_MANAGER_AND_HEAD,
-        volumes=lambda volume: volume.salvage,
-        jobs=(JobKind.SALVAGE,),
-    )
-    BLANK_CHECK = Row(
-        "`--mkfs` for a protected volume that has been attached",
-        "0.8.0",
-        Scope.ALL,  # storage hosts record it for a rebuild of the database
-        roles=_MANAGER_AND_HEAD,
-        volumes=lambda volume: (
-            volume.serving and volume.serving.mount and volume.serving.mount.if_blank
-        ),
-        for_repair=False,
-    )
-    UNENCRYPTED_TRANSPORTS = Row(
-        "iSCSI or NVMe/TCP in a cluster with TLS",
-        "0.8.0",
-        Scope.ALL,  # any head may have to repair a detached volume
-        roles=_MANAGER_AND_HEAD,
-        cluster=lambda cluster: cluster.allow_unencrypted,
-    )
-    HOST_NETWORK = Row(
-        "`volume serve --host-network`",
-        "0.9.0",
-        Scope.ALL,  # storage hosts record it for a rebuild of the database
-        roles=_MANAGER_AND_HEAD,
-        volumes=lambda volume: volume.serving and volume.serving.host_network,
-        for_repair=False,
-    )
-    MOUNT_POINTS = Row(
-        "`volume serve --mount-point` or `--mount-options`",
-        "0.10.0",
-        Scope.ALL,  # storage hosts record them for a rebuild of the database
-        roles=_MANAGER_AND_HEAD,
-        volumes=lambda volume: (
-            volume.serving and (volume.serving.path or volume.serving.mount_options)
-        ),
-        for_repair=False,
-    )
-    FOLLOWERS = Row(
-        "`--follow`",
-        "0.10.0",
-        Scope.ALL,  # storage hosts record it for a rebuild of the database
-        roles=_MANAGER_AND_HEAD,
-        volumes=lambda v: v.follows or v.missing_followers or (v.origin and v.origin.follows),
-        for_repair=False,
-    )
-    STANDBY_MANAGER = Row(
-        "a standby manager",
-        "0.10.0",
-        Scope.ALL,  # every host must follow it after a takeover
-        roles=(Role.MANAGER,),
-        cluster=lambda cluster: cluster.standby_manager,
-    )
     REPORTED = Row(
         "this kind of volume",
         roles=(Role.HEAD, Role.STORAGE),
@@ -165,24 +87,10 @@ class Capability(Enum):
     )
 
 
-_BY_NAME: Final = {each.name.lower(): each for each in Capability}
-
-# Every peer has these, but managers of 0.7.0 and 0.8.0 still check for them.
-_BASELINE: Final = (
-    "scrub_without_vote", "identities", "policies", "host_procedures", "snapshot_groups",
-    "bad_sectors", "lost_blocks", "split_brains", "share_options", "share_sessions",
-)  # fmt: skip
-
-REPORTED_NAMES: Final = (*_BASELINE, *(name for name, each in _BY_NAME.items() if each.row.release))
-
-
 def missing_from(report: NodeReportedState) -> tuple[Capability, ...]:
-    """Returns the capabilities that the host lacks. Names from later releases are ignored."""
-    named = set(report.capabilities)
-    return tuple(
-        each for name, each in _BY_NAME.items() if not (name in named or each.row.shown_by(report))
-    )
+    """Returns the capabilities that the host lacks."""
+    return tuple(each for each in Capability if not each.row.shown_by(report))
 
 
-UNREPORTED: Final = (*(each for each in Capability if each.row.release), Capability.REPORTED)
+UNREPORTED: Final = (Capability.REPORTED,)
 """What a host is assumed to lack until it has reported."""

@@ -3,9 +3,7 @@
 Each state is complete and replaces those with a lower revision.
 """
 
-from collections.abc import Mapping
 from enum import StrEnum
-from typing import ClassVar
 
 import msgspec
 
@@ -52,21 +50,6 @@ class RecoveryMetadata(SparseRecord):
     """Volume and segment properties stored on disk with each extent, from which a lost manager
     database can be rebuilt.
     """
-
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "map_bytes": 1,
-        "pool": 1,
-        "sector_bytes": 1,
-        "settings": 2,
-        "key_id": 2,
-        "unformatted": 2,
-        "parity": 2,
-        "segment_copies": 2,
-        "volume_layout": 2,
-        "sealed": 3,
-        "undecided_bytes": 4,
-        "fork": 5,
-    }
 
     segment_length_bytes: int = 0
     initialised: bool = False
@@ -116,14 +99,6 @@ class RecoveryMetadata(SparseRecord):
 class ExtentSpec(SparseRecord):
     """The desired state of an extent on its storage host."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "transport": 1,
-        "sector_bytes": 1,
-        "in_pool": 1,
-        "unwiped": 2,
-        "accepted": 6,
-    }
-
     id: ExtentId
     disk: DiskId
     offset_bytes: int
@@ -155,8 +130,6 @@ class ExtentSpec(SparseRecord):
 
 
 class ExportServerSpec(SparseRecord):
-    ADDED: ClassVar[Mapping[str, int]] = {"head_port": 7}
-
     head: NodeId
     port: int
     addresses: tuple[str, ...]
@@ -186,16 +159,6 @@ class CandidateMessage(SparseRecord):
 
 
 class DiskSpec(SparseRecord):
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "disk_class": 2,
-        "histories": 5,
-        "undeleted": 5,
-        "overwrites": 5,
-        "generation": 6,
-        "copy_generation": 6,
-        "stamp": 6,
-    }
-
     id: DiskId
     path: str
     serial: str
@@ -237,8 +200,6 @@ class ReadGrant(SparseRecord):
 
 
 class StorageDesiredState(SparseRecord):
-    ADDED: ClassVar[Mapping[str, int]] = {"readers": 6}
-
     disks: tuple[DiskSpec, ...] = ()
     extents: tuple[ExtentSpec, ...] = ()
     servers: tuple[ExportServerSpec, ...] = ()
@@ -248,8 +209,6 @@ class StorageDesiredState(SparseRecord):
 
 class Endpoint(SparseRecord):
     """A network address at which an export can be reached."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"sector_bytes": 1, "transport": 1}
 
     network: int
     """The index of the data network."""
@@ -265,22 +224,6 @@ class LegSpec(SparseRecord):
 
     A remote leg without endpoints is currently unreachable.
     """
-
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "port": 1,
-        "in_maintenance": 1,
-        "looped_back": 2,
-        "preferred": 3,
-        "expected": 2,
-        "suspect": 2,
-        "write_back": 2,
-        "shared_write_back": 3,
-        "omitted": 4,
-        "departing": 4,
-        "reads_directly": 4,
-        "disk": 5,
-        "returned": 7,
-    }
 
     extent: ExtentId
     node: NodeId
@@ -338,8 +281,6 @@ class LayoutChangeSpec(SparseRecord):
     they are the former legs, which still receive all writes.
     """
 
-    ADDED: ClassVar[Mapping[str, int]] = {"parity": 2}
-
     layout: Layout
     legs: tuple[LegSpec, ...]
     parity: Parity | None = None
@@ -356,20 +297,6 @@ class ExtentSource(SparseRecord):
 
 class SegmentSpec(SparseRecord):
     """The desired state of a segment on the head."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "layout": 1,
-        "change": 1,
-        "map_bytes": 1,
-        "parity": 2,
-        "copies": 2,
-        "rewrite_parity": 2,
-        "keep": 3,
-        "undecided": 4,
-        "forced": 2,
-        "cached": 2,
-        "sources": 6,
-    }
 
     index: int
     length_bytes: int
@@ -432,8 +359,6 @@ class CloneExtentSpec(SparseRecord, array_like=True):
 class CloneSourceSpec(SparseRecord):
     """A thin device from which a clone is copied."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"metadata_bytes": 2, "data_bytes": 2}
-
     device: int
     """Its thin device id."""
     size_bytes: int
@@ -446,8 +371,6 @@ class CloneSourceSpec(SparseRecord):
 
 class PoolSpec(SparseRecord):
     """The desired state of a volume's thin pool on the head."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"versions": 2, "backup": 2, "block_bytes": 2, "group": 4}
 
     device: int
     """The id of the thin device that holds the volume."""
@@ -467,22 +390,6 @@ class PoolSpec(SparseRecord):
 
 
 class VolumeSpec(SparseRecord):
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "serving": 1,
-        "pool": 1,
-        "crypt": 2,
-        "for_guest": 2,
-        "objects": 2,
-        "journals": 2,
-        "shared": 2,
-        "users": 2,
-        "split": 5,
-        "holders": 6,
-        "salvage": 6,
-        "moving": 6,
-        "followers": 8,
-    }
-
     id: VolumeId
     name: str
     size_bytes: int
@@ -531,8 +438,6 @@ class VolumeSpec(SparseRecord):
 class HeadDesiredState(SparseRecord):
     """The volumes that a head should run. It removes the devices of all other volumes."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"uses": 2}
-
     volumes: tuple[VolumeSpec, ...] = ()
     sync_rate_min_kib_s: int = 32_768
     sync_rate_max_kib_s: int = 200_000
@@ -548,18 +453,6 @@ class NodeSettings(SparseRecord):
 
 
 class NodeDesiredState(SparseRecord):
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "managers": 1,
-        "backups": 2,
-        "settings": 3,
-        "history": 5,
-        "lineage": 6,
-        "managers_off": 8,
-        "joint": 8,
-        "is_maintained": 8,
-        "standby_manager": 8,
-    }
-
     revision: int
     """Increases with each desired state that the manager produces."""
     storage: StorageDesiredState = StorageDesiredState()

@@ -1,8 +1,6 @@
 """Defines what a manager's host reports about its etcd member."""
 
-from collections.abc import Mapping
 from enum import StrEnum
-from typing import ClassVar
 
 from vastskyd.model.record import Duration, SparseRecord
 
@@ -18,8 +16,6 @@ class MemberCondition(StrEnum):
 
 
 class MemberReport(SparseRecord):
-    ADDED: ClassVar[Mapping[str, int]] = {"delay_s": 7}
-
     condition: MemberCondition
     message: str = ""
     delay_s: Duration = 0.0

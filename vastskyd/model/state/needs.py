@@ -1,8 +1,7 @@
 """Defines what a volume needs of a head, and what standby heads report about that."""
 
-from collections.abc import Mapping
 from enum import StrEnum
-from typing import ClassVar, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from vastskyd.model.cluster.records import Layout, Transport, Volume
 from vastskyd.model.cluster.serving import Serving
@@ -55,8 +54,6 @@ class Checklist(SparseRecord):
 
 
 class Unmet(SparseRecord):
-    ADDED: ClassVar[Mapping[str, int]] = {"group": 8, "file": 8}
-
     need: Need
     state: str = ""
     """The LoadState of a unit that exists but cannot be started. With `group` or `file`, it is the
@@ -129,8 +126,6 @@ class MountPointState(SparseRecord):
 
 
 class ReadinessReport(SparseRecord):
-    ADDED: ClassVar[Mapping[str, int]] = {"mount_points": 8, "accounts": 8}
-
     linked: tuple[str, ...] | None = None
     """The networks in which the head has an interface with a carrier; None if unknown."""
     checklist: str = ""

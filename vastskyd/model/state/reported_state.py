@@ -3,9 +3,7 @@
 Each report is complete, and the manager keeps only the latest one from each node.
 """
 
-from collections.abc import Mapping
 from enum import StrEnum
-from typing import ClassVar
 
 from vastskyd.model.ages import Stamp
 from vastskyd.model.cluster.flushes import FlushProfile
@@ -57,22 +55,6 @@ class ZeroingState(StrEnum):
 
 class DiskStatus(SparseRecord):
     """An enrolled disk, or one that should be."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "sector_bytes": 1,
-        "zeroed_bytes": 2,
-        "zeroing": 2,
-        "zeroing_error": 2,
-        "zeroed_end_bytes": 2,
-        "disk_class": 2,
-        "integrity": 3,
-        "flush": 3,
-        "history": 5,
-        "stalled_s": 5,
-        "generation": 6,
-        "has_lost_slot": 6,
-        "unknown_stamp": 6,
-    }
 
     id: DiskId
     path: str
@@ -130,8 +112,6 @@ class DiskClaim(SparseRecord):
 class CandidateStatus(SparseRecord):
     """A block device that is not enrolled."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"in_use": 4, "is_copy": 5}
-
     path: str
     serial: str
     size_bytes: int
@@ -158,14 +138,6 @@ class ExtentCondition(StrEnum):
 
 class ExtentStatus(SparseRecord):
     """An extent as recorded in its disk's metadata."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "transport": 1,
-        "rate_bytes": 2,
-        "outdated": 6,
-        "was_complete": 6,
-        "reverted_to": 6,
-    }
 
     id: ExtentId
     condition: ExtentCondition
@@ -206,17 +178,6 @@ class LegCondition(StrEnum):
 
 class LegStatus(SparseRecord):
     """A leg, as its head sees it."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "away": 1,
-        "transport": 1,
-        "write_back": 2,
-        "cache_lost": 2,
-        "source_unreadable": 3,
-        "damaged": 5,
-        "bad_sectors": 5,
-        "repaired": 5,
-    }
 
     extent: ExtentId
     condition: LegCondition
@@ -272,8 +233,6 @@ class ScrubStatus(SparseRecord):
 class SegmentStatus(SparseRecord):
     """A segment, as its head sees it."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"change": 1, "cached": 2, "has_gaps": 5}
-
     index: int
     created: bool
     """The array exists."""
@@ -294,12 +253,7 @@ class VolumeCause(StrEnum):
     STALE_LEG = "stale-leg"
 
 
-# Releases before 0.9.0 neither send nor read the cause, and have these messages instead.
-_OLD_ENDINGS = {
-    VolumeCause.REFUSES_WRITES: "refuses writes: its last in-sync leg had an I/O error",
-    VolumeCause.STALE_LEG: "may be stale, because the volume was not detached there",
-}
-REFUSES_WRITES = _OLD_ENDINGS[VolumeCause.REFUSES_WRITES]
+REFUSES_WRITES = "refuses writes: its last in-sync leg had an I/O error"
 
 
 class VolumeCondition(StrEnum):
@@ -317,12 +271,6 @@ class PoolReport(SparseRecord):
 
     Usage is rounded, so that the report does not change with every write.
     """
-
-    ADDED: ClassVar[Mapping[str, int]] = {
-        **dict.fromkeys(("snapshot_times", "recent_bytes", "block_bytes"), 2),
-        **dict.fromkeys(("failed_device", "needed_bytes"), 4),
-        "snapshot_bytes": 7,
-    }
 
     step: int
     """The number of the last pool operation that was applied."""
@@ -350,20 +298,6 @@ class PoolReport(SparseRecord):
 
 class VolumeStatus(SparseRecord):
     """A volume's devices on its head. Volumes without devices are not reported."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "size_bytes": 1,
-        "pool": 1,
-        "service": 2,
-        "revoked": 2,
-        "passed": 5,
-        "lost": 5,
-        "lacks_log": 6,
-        "holders": 6,
-        "salvage": 6,
-        "blocking": 6,
-        "cause": 7,
-    }
 
     id: VolumeId
     epoch: int
@@ -397,7 +331,7 @@ class VolumeStatus(SparseRecord):
     """A `VolumeCause`, if one applies. It is a string so that later releases can add values."""
 
     def has_cause(self, cause: VolumeCause) -> bool:
-        return self.cause == cause if self.cause else self.message.endswith(_OLD_ENDINGS[cause])
+        return self.cause == cause
 
     @property
     def has_bad_sectors(self) -> bool:
@@ -420,17 +354,6 @@ class WithheldWrites(SparseRecord):
 
 
 class HeadReportedState(SparseRecord):
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "missing_packages": 2,
-        "allowed_units": 2,
-        "networks": 2,
-        "lacks_parity": 2,
-        "uses": 2,
-        "kernel_lacks": 3,
-        "withheld": 8,
-        "allowed_mount_points": 8,
-    }
-
     volumes: tuple[VolumeStatus, ...] = ()
     missing_packages: tuple[tuple[str, str], ...] = ()
     """Each server that is not installed, with the name of its package (ports/volume_target.py)."""
@@ -450,25 +373,6 @@ class HeadReportedState(SparseRecord):
 
 class NodeReportedState(SparseRecord):
     """A node's observed state after it received the desired state of `revision`."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "problems": 1,
-        "version": 1,
-        "transports": 1,
-        "can_manage": 1,
-        "key_ids": 2,
-        "backups": 2,
-        "capabilities": 3,
-        "first_generation": 3,
-        "time_s": 4,
-        "member": 5,
-        "low_space": 5,
-        "route_faults": 5,
-        "readiness": 7,
-        "shutdown": 8,
-        "kept_legs": 8,
-        "pair": 8,
-    }
 
     boot_id: str
     life: str

@@ -1,8 +1,5 @@
 """Defines what a head reports about the services of a served volume."""
 
-from collections.abc import Mapping
-from typing import ClassVar
-
 from vastskyd.model.record import Duration, SparseRecord
 from vastskyd.model.state.restarts import RestartReport
 
@@ -12,21 +9,6 @@ SLOW_START_S = 180.0
 
 class ServiceReport(SparseRecord):
     """The services of a served volume, as its head sees them."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "used_bytes": 3,
-        "free_bytes": 3,
-        "foreign": 4,
-        "old_acls": 6,
-        "starting": 7,
-        "failing_s": 7,
-        "idle": 7,
-        "restarts": 8,
-        "pending": 8,
-        "slow_start": 8,
-        "pending_stop": 8,
-        "address_warning": 8,
-    }
 
     mounted: bool = False
     ready: bool = False

@@ -1,8 +1,6 @@
 """Defines the desired and the reported state of the uses of shared volumes."""
 
-from collections.abc import Mapping
 from enum import StrEnum
-from typing import ClassVar
 
 from vastskyd.model.cluster.records import Encryption
 from vastskyd.model.ids import NodeId, VolumeId
@@ -12,8 +10,6 @@ from vastskyd.model.state.crypt_state import CryptSpec
 
 class UserSpec(SparseRecord):
     """Another host that uses a volume, as its head knows it."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"port": 7}
 
     node: NodeId
     number: int

@@ -63,7 +63,7 @@ def serve(export: Export, device: str) -> None:
     namespace.mkdir()
     sysfs.write_attribute(namespace / "device_path", device)
     sysfs.write_attribute(namespace / "enable", "1")
-    host = _HOSTS / names.host_names(export.head, export.extent, export.epoch, export.name)[0]
+    host = _HOSTS / names.secret_host_name(export.head, export.extent, export.epoch, export.name)
     host.mkdir(exist_ok=True)
     host.chmod(0o700)  # the kernel would show the keys to all users
     keys = {

@@ -141,16 +141,14 @@ class NvmeOverTcp:
                 await self.disconnect(each.device)  # the kernel allows one per host NQN
                 if may_write:
                     raise undrained_error(path)
-        hosts = names.host_names(self._head, path.extent, path.epoch, export_name)
-        options = tuple(
-            _options(host, path, endpoint, export_name, source_address) for host in hosts
-        )
+        host = names.secret_host_name(self._head, path.extent, path.epoch, export_name)
+        options = _options(host, path, endpoint, export_name, source_address)
         where = f"{endpoint.address}:{endpoint.port}"
         what = f"connect extent {path.extent} to {where} by NVMe"
         self._connecting.add(path)
         self._cut = {each for each in self._cut if each.path != path}
         try:
-            act = partial(_connect_as_any, options, where, path)
+            act = partial(_connect, options, where, path)
             await self._calls.call(act, CONNECT_TIMEOUT_S, what, exclusive_key=f"nvme{path.extent}")
             found = await with_disk(path, "NVMe", _controllers)
             act = partial(_set_limits, found.name, timeout_s)
@@ -225,15 +223,6 @@ def _options(
     if source_address:
         options["host_traddr"] = source_address
     return ",".join(f"{name}={value}" for name, value in options.items())
-
-
-def _connect_as_any(options: tuple[str, ...], where: str, path: PathName) -> None:
-    """Tries the next host name if the target does not know one."""
-    for each in options[:-1]:
-        with contextlib.suppress(NotFoundError):
-            _connect(each, where, path)
-            return
-    _connect(options[-1], where, path)
 
 
 def _connect(options: str, where: str, path: PathName) -> None:

@@ -36,19 +36,15 @@ def host_name(head: NodeId, extent: ExtentId, epoch: int, secret: str = "") -> s
     return ".".join(filter(None, (f"{NQN_PREFIX}head", head, secret, extent, str(epoch))))
 
 
-def host_names(head: NodeId, extent: ExtentId, epoch: int, name: str) -> tuple[str, ...]:
-    """Returns the head's NQNs for the export `name`. A target admits the first; one of release
-    0.3.0 admits the last.
+def secret_host_name(head: NodeId, extent: ExtentId, epoch: int, name: str) -> str:
+    """Returns the head's NQN for the export `name`.
 
     Newer kernels authenticate only the admin queue, and accept an I/O queue from anyone who knows
-    both NQNs (drivers/nvme/target/auth.c, nvmet_check_auth_status). So the host NQN contains a
-    secret, unless the short export key shows that the head runs release 0.3.0.
+    both NQNs (drivers/nvme/target/auth.c, nvmet_check_auth_status). So it contains a secret.
     """
-    plain = host_name(head, extent, epoch)
-    if len(export_key(extent, name)) < LONG_EXPORT_KEY_DIGITS:
-        return (plain,)
-    secret = hashlib.sha256(f"host {name}".encode()).hexdigest()[:32]
-    return host_name(head, extent, epoch, secret), plain
+    if len(export_key(extent, name)) < LONG_EXPORT_KEY_DIGITS:  # stored in an old attachment
+        return host_name(head, extent, epoch)
+    return host_name(head, extent, epoch, hashlib.sha256(f"host {name}".encode()).hexdigest()[:32])
 
 
 def parse_host(name: str) -> NodeId | None:

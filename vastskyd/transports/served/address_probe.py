@@ -41,7 +41,7 @@ def _holder(text: str, floating: Container[str]) -> str:
         return ""  # the head withdraws it from one volume before it gives it to another
     if any(each.ip == address.ip for each in networks.interfaces()):
         return "localhost"
-    link = networks.link_in(str(address.network), floating)
+    link = networks.link_in(str(address.network))
     if not link or (layer := neighbours.link_layer(link)) is None:
         return ""
     return (_ask_by_arp if address.version == 4 else _solicit)(layer, address.ip.packed)

@@ -91,11 +91,8 @@ class SettingsDirectory:
         """Returns whether a file exists, such as `mounted` or `announced` of the steps."""
         return (self.path / marker).exists()
 
-    def has_current_steps(self) -> bool:
-        return self.has("steps") and (self.path / "steps").read_bytes() == steps_script()
-
-    def has_steps_of_0_9(self) -> bool:
-        """Returns whether the steps are those of release 0.9.0 or earlier."""
+    def has_outdated_steps(self) -> bool:
+        """Returns whether the steps predate the previous release. Such a volume is restarted."""
         return self.has("steps") and not self.has("owners.py")
 
     def announced_link(self) -> str:

@@ -2,7 +2,7 @@
 
 import socket
 import sys
-from collections.abc import Container, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from ipaddress import IPv4Address, ip_interface
 from itertools import islice
@@ -16,14 +16,6 @@ from vastskyd.transports.served import plan
 _LEASES = "sys/fs/leases-enable"
 _ROUTES_MAX = 256
 _DISCARD_PORT = 9
-
-
-def without_others(
-    volume: ServedVolume, present: Sequence[Interface], floating: Container[str]
-) -> list[Interface]:
-    """Omits the floating addresses of other volumes, to which 0.9.0 gave the network's prefix."""
-    ip = ip_interface(volume.serving.address).ip
-    return [each for each in present if each.ip == ip or str(each.ip) not in floating]
 
 
 def address_problem(volume: ServedVolume, own: Sequence[Interface], proc: Path) -> str:

@@ -4,7 +4,6 @@ import re
 from typing import Final
 
 from vastskyd.model.cluster.keys import HEADER_BYTES
-from vastskyd.model.cluster.network import SERVED_PORT
 from vastskyd.model.cluster.serving import Mount, Serving, Share
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.ids import VolumeId
@@ -90,8 +89,6 @@ def needs_remount(old: ServedVolume, new: ServedVolume) -> bool:
         placement = volume.mount_point, mount.options
         return volume.device, placement, volume.history, mount.owner, is_share
 
-    if checks_blank(new) and not checks_blank(old):
-        return True  # the present steps may be those of 0.7.0, which would format without a check
     return (
         identity(old) != identity(new) or _member(old) != _member(new) or new.ends_blank_check(old)
     )
@@ -189,7 +186,6 @@ def _variables(volume: ServedVolume) -> dict[str, str]:
         "GATEWAY": serving.gateway,
         "IN_NAMESPACE": "yes" if has_namespace(volume) else "",
         "HOST_NETWORK_IP": host_network_ip(volume),
-        "ISCSI_PORT": str(SERVED_PORT),  # for the steps of 0.7.0 and earlier
         "S3_PORT": "" if volume.objects is None else str(volume.objects.s3_port),
     } | (_blank_check(volume) if mount.if_blank else {})
 

@@ -30,7 +30,6 @@ from vastskyd.transports.served import (
     mount_points,
     neighbours,
     objects,
-    older_drop_ins,
     plan,
     smb_domain,
     smb_sessions,
@@ -92,7 +91,7 @@ class ServedVolumes:
                 continue
             volume = applied.volume
             lacks_target = volume.serving.mount is None and volume.volume not in found
-            if directory.has("fenced") or lacks_target:
+            if directory.has("fenced") or lacks_target or directory.has_outdated_steps():
                 found[volume.volume] = msgspec.structs.replace(volume, device="")
             elif volume.serving.mount is not None:
                 size_bytes = volume.size_bytes if applied.complete else 0
@@ -191,7 +190,7 @@ class ServedVolumes:
             return ""  # network managers remove the addresses until the carrier returns
         with suppress(OSError):  # the next poll tries again
             if volume.serving.address and self._directory(volume.volume).has("announced"):
-                own = host_state.without_others(volume, self.interfaces(), self._floating())
+                own = self.interfaces()
                 if problem := host_state.address_problem(volume, own, self.proc):
                     return problem
                 if source := self._directory(volume.volume).route_source():
@@ -205,7 +204,7 @@ class ServedVolumes:
         is_announced = volume.serving.address and self._directory(volume.volume).has("announced")
         with suppress(OSError):  # the next poll tries again
             if is_announced and not self._carrier_problem(volume):
-                own = host_state.without_others(volume, self.interfaces(), self._floating())
+                own = self.interfaces()
                 return host_state.address_warning(volume, own, self.proc)
         return ""
 
@@ -263,10 +262,10 @@ class ServedVolumes:
         return _missing_packages()
 
     async def networks(self) -> tuple[str, ...]:
-        return networks(self._floating())
+        return networks()
 
     async def linked_networks(self) -> tuple[str, ...] | None:
-        return linked_networks(self._floating())
+        return linked_networks()
 
     async def address_holder(self, address: str) -> str:
         return await address_probe.holder(address, self._floating())
@@ -321,10 +320,7 @@ class ServedVolumes:
         return await idle_units.problem(volume, states, self.systemd, self.proc)
 
     def _needs_remount(self, old: ServedVolume, new: ServedVolume) -> bool:
-        """The steps of releases before 0.9.0 put all units with an address into a namespace."""
-        joins_host = new.serving.host_network and not old.serving.host_network
-        lacks_steps = joins_host and not self._directory(old.volume).has_current_steps()
-        return lacks_steps or plan.needs_remount(old, new)
+        return self._directory(old.volume).has_outdated_steps() or plan.needs_remount(old, new)
 
     async def _stop_outdated(self, old: Applied | None, new: ServedVolume) -> Applied | None:
         """Returns the settings of the units that still run."""
@@ -350,8 +346,6 @@ class ServedVolumes:
 
     async def _stop_units(self, units: Sequence[str], volume: ServedVolume) -> None:
         users = [each for each in units if each in volume.serving.units]
-        if self._directory(volume.volume).has_steps_of_0_9():
-            users = []  # their drop-ins would not start the sockets again
         await self.systemd.job("stop", (*units, *await sockets.of_units(users, self.systemd)))
 
     async def _unmount_or_resume(self, old: ServedVolume, new: ServedVolume) -> None:
@@ -411,7 +405,6 @@ class ServedVolumes:
             await job("start", plan.foundations(volume))
         if old is not None and (not old.complete or plan.needs_reload(old.volume, volume)):
             await job("reload", mount)  # for mount options and drop-ins
-            await older_drop_ins.bind(volume, directory, self.systemd)
             states = await self.systemd.states(plan.file_servers(volume))
             try:
                 await job("reload", [name for name, state in states.items() if state.running])
@@ -531,10 +524,7 @@ class ServedVolumes:
             is_serving = directory.has("announced") and not directory.has("fenced")
             async with self._turns.turn(is_stop=True) if is_serving else nullcontext():
                 await self._stop_mounted(applied, directory)
-            await older_drop_ins.unbind(volume, directory, self.systemd)
         else:
-            if applied is None and volume.serving.address:
-                self._adopt_address(volume, directory)
             # The target first, so that initiators learn that their connections are closed.
             try:
                 await self.iscsi.stop(volume)
@@ -547,11 +537,6 @@ class ServedVolumes:
         if directory.has("steps"):
             await self.systemd.reset_failed([plan.unit("*", volume.volume)])
             directory.remove()
-
-    def _adopt_address(self, volume: ServedVolume, directory: SettingsDirectory) -> None:
-        """Takes over an address that release 0.3.0 added without a unit."""
-        files = plan.files(volume, str(directory.path)) | {"announced": ""}
-        directory.save(Applied(volume, complete=False), files)
 
     async def _stop_mounted(self, applied: Applied, directory: SettingsDirectory) -> None:
         volume = applied.volume

@@ -9,11 +9,9 @@ from vastskyd.manager.commands.nodes import HEAD_ROLE_HINT
 from vastskyd.manager.commands.snapshots import check_space
 from vastskyd.manager.features.backups.groups import (
     group_tasks,
-    is_in_standby_group,
     main_plan,
     standby_followers,
     standby_main,
-    supports_groups,
 )
 from vastskyd.manager.features.backups.guards import interrupted
 from vastskyd.manager.features.backups.results import fail_task
@@ -490,8 +488,7 @@ def promote_volume(context: PlanningContext, request: requests.PromoteVolume) ->
     being fenced. A paused standby may have been promoted and written, so it is not updated."""
     volume = context.records.volume(request.volume)
     origin = _origin_of(context, volume, force=request.force)
-    if is_in_standby_group(context, volume) or supports_groups(context):  # it may yet join one
-        context.records.put(volume := with_origin(volume, forced=request.force))
+    context.records.put(volume := with_origin(volume, forced=request.force))
     task, is_paused = update_of(context, volume.id), origin.error and not origin.every_s
     if origin.backup and not request.no_update:
         if task or not is_paused:

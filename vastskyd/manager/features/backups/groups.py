@@ -13,12 +13,10 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.groups.members import followers_of, main_of
 from vastskyd.manager.state.identities import owner_of
 from vastskyd.manager.state.space.shortage import join_names
-from vastskyd.manager.state.support import all_managers, hosts_without
 from vastskyd.model.cluster.backups import BackupPlan, BackupTask, Origin
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.ids import VolumeId
-from vastskyd.model.state.capabilities import Capability
 
 
 def led_tasks(context: PlanningContext, task: BackupTask) -> list[BackupTask]:
@@ -87,10 +85,6 @@ def mains_without(context: PlanningContext, target: str, main: str, follower: st
             for each in standby_followers(context, volume)
         )
     ]
-
-
-def supports_groups(context: PlanningContext) -> bool:
-    return not hosts_without(context, Capability.FOLLOWERS, all_managers(context))
 
 
 def is_being_promoted(context: PlanningContext, volume: Volume) -> bool:

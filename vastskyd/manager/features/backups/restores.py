@@ -26,7 +26,7 @@ from vastskyd.manager.state.space.geometry import count_domains, substitutes
 from vastskyd.manager.state.space.new_segments import place_widest
 from vastskyd.manager.state.space.placement import PlacementPolicy
 from vastskyd.manager.state.space.sector_sizes import common_sector_bytes
-from vastskyd.manager.state.support import check_cluster, check_online_hosts
+from vastskyd.manager.state.support import check_online_hosts
 from vastskyd.manager.state.volumes import add_volume, check_name_free, new_volume
 from vastskyd.model.cluster.backups import BackedUpVolume, BackupTask, Operation, Origin
 from vastskyd.model.cluster.events import Severity
@@ -42,7 +42,6 @@ from vastskyd.model.errors import (
     FailedError,
     InvalidError,
     NoSpaceError,
-    VastskyError,
 )
 from vastskyd.model.ids import VolumeId, volume_name
 from vastskyd.model.state.backup_state import FoundBackup, FoundFollower
@@ -111,8 +110,6 @@ def create_restored_followers(
 ) -> None:
     """Places the followers of the task's volume, and queues their tasks. Raises a VastskyError."""
     names = _follower_names(context, task, backup, [each.backup.volume for each in found])
-    if found:
-        _check_hosts(context)
     for each, name in zip(found, names, strict=True):
         new = BackedUpVolume(id=new_volume_id(context), name=name, size_bytes=0)
         work = msgspec.structs.replace(task.work, volume=new, name="")
@@ -120,14 +117,6 @@ def create_restored_followers(
         job = start_task(context, work, name, new.id, task.wanted_head, **members)
         own = context.records.backup_tasks[job.id]
         create_restored_volume(context, own, each.backup, each.volume)
-
-
-def _check_hosts(context: PlanningContext) -> None:
-    try:
-        check_cluster(context, Capability.FOLLOWERS, "restoring a group")
-    except VastskyError as error:
-        hint = f"{error.hint}; or restore each member with @TIME and --alone"
-        raise ConflictError(error.message, hint=hint) from error
 
 
 def _follower_names(

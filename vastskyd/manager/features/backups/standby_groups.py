@@ -9,13 +9,11 @@ from vastskyd.manager.features.backups.groups import (
 from vastskyd.manager.features.backups.standbys import queue_update, with_origin
 from vastskyd.manager.features.backups.state import start_task
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.support import check_cluster
 from vastskyd.model.cluster.backups import BackupTask, Operation, Work
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.state.backup_state import FoundBackup
-from vastskyd.model.state.capabilities import Capability
 
 Matches = list[tuple[Volume, FoundBackup]]
 
@@ -38,8 +36,6 @@ def _independent(context: PlanningContext, main: Volume, backup: FoundBackup) ->
     has_rival = bool(mains[1:])
     meant = [each for each in others if each.name == name] or ([] if has_rival else others)
     if len(chosen := promoted if is_promoted else meant) == 1:
-        what = "a group of standby volumes"
-        check_cluster(context, Capability.FOLLOWERS, what)
         return chosen[0]
     problem = f"its original has the follower {backup.volume}"
     if len(meant) == 1:

@@ -69,22 +69,16 @@ def tls_names(
 
 
 def bucket_names(dns_names: tuple[str, ...]) -> tuple[str, ...]:
-    """Returns the wildcards for virtual-hosted requests.
-
-    A gateway of release 0.4.0 applies such a request to the wrong bucket, which only the lack of
-    a certificate prevents. It can outlive its head's upgrade, so only commands add wildcards.
-    """
+    """Returns the wildcards for virtual-hosted requests."""
     return tuple(f"*.{name}" for name in dns_names)
 
 
-def renew_certificate(
-    context: PlanningContext, store: Store, *, exact: bool = False, wildcards: tuple[str, ...] = ()
-) -> Store:
+def renew_certificate(context: PlanningContext, store: Store, *, exact: bool = False) -> Store:
     """Replaces the S3 certificate if it lacks a name, or is not valid for another year. With
-    `exact`, a surplus name is also a reason. Existing wildcards are kept."""
+    `exact`, a surplus name is also a reason."""
     settings, tls = store.settings, store.settings.tls
     names = tls_names(context, settings.dns_names, store.volumes(context.records))
-    names += tuple(f"*.{n}" for n in settings.dns_names if f"*.{n}" in tls.names + wildcards)
+    names += bucket_names(settings.dns_names)
     has_names = set(names) == set(tls.names) if exact else set(names) <= set(tls.names)
     if has_names and tls.begins_s <= context.wall_s < tls.ends_s - _RENEW_BEFORE_S:
         return store

@@ -6,7 +6,7 @@ import msgspec
 
 from vastskyd.manager.commands.service_checks import check_networks, checked_address
 from vastskyd.manager.commands.volumes import without_lost_head
-from vastskyd.manager.features.objects.certificates import bucket_names, renew_certificate
+from vastskyd.manager.features.objects.certificates import renew_certificate
 from vastskyd.manager.features.objects.creation import (
     changeable_store,
     check_locations,
@@ -80,9 +80,8 @@ def set_store(context: PlanningContext, request: requests.SetStore) -> Job:
     if request.reclaim:
         changes["reclaimed_ms"] = int(context.wall_s * 1000)
     changed = put_settings(context, store, **changes)
-    wildcards = bucket_names(changed.settings.dns_names) if request.dns_names else ()
-    if changed != store or wildcards:
-        changed = renew_certificate(context, changed, exact=True, wildcards=wildcards)
+    if changed != store:
+        changed = renew_certificate(context, changed, exact=True)
     return _changed(context, store, changed, "has new settings")
 
 

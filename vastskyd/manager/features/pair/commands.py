@@ -4,14 +4,12 @@ from vastskyd.manager.rules.hosts.managers import candidates
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.managers.pair import end_pair, pair_hosts
 from vastskyd.manager.state.node_status import unreachable_hint
-from vastskyd.manager.state.support import check_cluster
 from vastskyd.model.api.requests import SetFenceDevices, SetStandbyManager
 from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.pairs import HostFence, Pair, check_devices, no_standby_error
 from vastskyd.model.cluster.records import Node, Role
 from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.protocol.manager_requests import NoteFenced
-from vastskyd.model.state.capabilities import Capability
 
 _THREE_MANAGERS = "`vastskyctl cluster set --manager NODE`"
 
@@ -25,7 +23,6 @@ def set_standby_manager(context: PlanningContext, request: SetStandbyManager) ->
         return
     node = context.records.node(request.node)
     _check_standby(context, node)
-    check_cluster(context, Capability.STANDBY_MANAGER, also=context.records.nodes)
     context.records.update(cluster, standby_manager=node.id)
     context.records.put(Pair())
     message = f"{node.id} is the standby manager of {cluster.manager}"

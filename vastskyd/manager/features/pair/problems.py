@@ -5,11 +5,9 @@ from collections.abc import Iterator
 from vastskyd.manager.derived.problems import reporter
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.managers.pair import copy_condition, pair_hosts, pair_report
-from vastskyd.manager.state.support import reported_hosts
 from vastskyd.model.api.problems import ProblemKind
 from vastskyd.model.api.views import Problem, SubjectType
 from vastskyd.model.ids import NodeId
-from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.state.pair_report import CopyCondition
 
 
@@ -27,13 +25,6 @@ def pair_problems(context: PlanningContext) -> Iterator[Problem]:
             f"it cannot take over safely; check its system disk, and `journalctl -u vastskyd` on"
             f" {standby}",
         )
-    for node in reported_hosts(context, sorted(context.records.nodes)):
-        if not context.node_status[node].has(Capability.STANDBY_MANAGER):
-            yield reporter(SubjectType.NODE, node, node)(
-                ProblemKind.TAKEOVER_UNSUPPORTED,
-                f"{node} runs an older vastskyd, and would not follow a takeover",
-                "upgrade it before the manager reboots",
-            )
     if context.records.the_pair().fences:
         yield from _of_devices(context, manager, standby)
         yield from _of_devices(context, standby, manager)

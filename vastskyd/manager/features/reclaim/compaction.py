@@ -99,8 +99,6 @@ def replace_sources(context: PlanningContext) -> None:
             is_final = source is None or is_recorded(context, source.segments[0])
             renamed = _with_final_name(context.records, clone, name)
             context.records.put(replace(renamed, replaces=None) if is_final else renamed)
-        elif source.user_attachment():  # an older manager has let a store adopt it
-            abandon_clone(context, clone, BusyError(f"volume {name} was attached meanwhile"))
         elif not context.running_jobs(JobKind.COMPACT, subject=clone.id):
             continue  # a database rebuild could not tell which of the two is current
         elif is_mapped(context, clone) and all(_is_stored(context, s) for s in clone.segments):

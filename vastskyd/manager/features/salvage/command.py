@@ -8,7 +8,6 @@ from vastskyd.manager.state.context import PlanningContext, disk_name, find_disk
 from vastskyd.manager.state.kept_legs import kept_extents
 from vastskyd.manager.state.leg_status import volume_status
 from vastskyd.manager.state.space.shortage import join_names
-from vastskyd.manager.state.support import all_managers, check_cluster
 from vastskyd.model.api.requests import SalvageVolume
 from vastskyd.model.cluster.disks import Extent
 from vastskyd.model.cluster.jobs import Job, JobKind
@@ -18,7 +17,6 @@ from vastskyd.model.cluster.records import Segment, Volume
 from vastskyd.model.errors import BusyError, ConflictError
 from vastskyd.model.ids import DiskId, NodeId
 from vastskyd.model.segment_layout import extent_length
-from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.state.reported_state import DiskCondition, VolumeCondition
 from vastskyd.model.times import shown_time
 
@@ -28,7 +26,6 @@ _NAMED_MAX = 16
 
 def salvage_volume(context: PlanningContext, request: SalvageVolume) -> Job:
     volume = context.records.volume(request.volume)
-    check_cluster(context, Capability.SALVAGE, also=all_managers(context))
     disks = _source_disks(context, request.source)
     for job in context.running_jobs(JobKind.SALVAGE, subject=volume.id):
         hint = f"`vastskyctl job wait {job.id}` waits for it"

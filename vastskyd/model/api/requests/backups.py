@@ -1,8 +1,5 @@
 """Defines the requests about backup targets, backups and their schedules."""
 
-from collections.abc import Mapping
-from typing import ClassVar
-
 from vastskyd.model.api import views
 from vastskyd.model.api.requests.base import ChangeRequest, JobRequest, Paged
 from vastskyd.model.backup_access import BackupCredentials
@@ -47,8 +44,6 @@ class ListBackupTargets(Paged):
 class CreateBackup(JobRequest):
     """Backs up a volume, which may be in use or detached, and its followers at the same instant."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"full": 3}
-
     volume: str
     target: str = ""
     """The target's name. API: Empty for the volume's or the cluster's only target."""
@@ -59,8 +54,6 @@ class CreateBackup(JobRequest):
 class SetBackupSchedule(ChangeRequest):
     """Sets a volume's backup schedule for one target. Retention applies only to scheduled backups,
     and keeps all of them if no `keep` option is set."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"full_every_s": 3}
 
     volume: str
     every_s: Duration
@@ -104,8 +97,6 @@ class ListBackups(Paged):
 class VerifyBackups(JobRequest):
     """Reads all backups of a volume from a target, and checks them."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"compare": 3}
-
     volume: str
     """The volume's name or id. The volume need not exist any more."""
     target: str = ""
@@ -119,12 +110,6 @@ class VerifyBackups(JobRequest):
 class RestoreBackup(JobRequest):
     """Restores a backup to a new volume, which cannot be used until the job has completed.
     The followers in the backup become followers of the new volume."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "every_s": 3,
-        **dict.fromkeys(("followers", "alone", "named_only"), 8),
-    }
-    ADVISORY: ClassVar[frozenset[str]] = frozenset({"alone", "named_only"})
 
     backup: str
     """The backup, as VOLUME@TIME; VOLUME alone or VOLUME@latest selects its latest backup."""
@@ -173,8 +158,6 @@ class UpdateStandby(JobRequest):
 class PromoteVolume(JobRequest):
     """Updates a standby volume if its target can be read, and turns it into an ordinary one."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"no_update": 4}
-
     volume: str
     force: bool = False
     """Also accept a volume whose restore was interrupted by the loss of the manager's database,
@@ -185,9 +168,6 @@ class PromoteVolume(JobRequest):
 
 class DeleteBackup(JobRequest):
     """Deletes one backup from a target, and frees the space that no other backup shares."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"alone": 8}
-    ADVISORY: ClassVar[frozenset[str]] = frozenset({"alone"})
 
     backup: str
     """The backup, as VOLUME@TIME."""

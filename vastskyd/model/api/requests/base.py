@@ -1,18 +1,13 @@
 """Defines the base classes of requests, and the answers that many requests share."""
 
-from collections.abc import Mapping
 from typing import ClassVar
 
 from vastskyd.model.cluster.jobs import Job
 from vastskyd.model.record import Record, SparseRecord
 
-_EFFECTS_ADDED = {"changed": 3, "warnings": 4, "changed_settings": 5, "important_warnings": 7}
-
 
 class Done(SparseRecord):
     """The command succeeded."""
-
-    ADDED: ClassVar[Mapping[str, int]] = _EFFECTS_ADDED
 
     changed: bool = True
     """Whether anything was changed, or would be without `--dry-run`."""
@@ -66,8 +61,6 @@ class Paged(UserRequest, kw_only=True):
 
 class JobStarted(Record):
     """The started job. It has no id for a dry run."""
-
-    ADDED: ClassVar[Mapping[str, int]] = _EFFECTS_ADDED
 
     job: Job
     changed: bool = True

@@ -1,8 +1,5 @@
 """Defines the requests about the cluster, nodes, disks, jobs and events."""
 
-from collections.abc import Mapping
-from typing import ClassVar
-
 from vastskyd.model.api import views
 from vastskyd.model.api.requests.base import ChangeRequest, JobRequest, Paged, UserRequest
 from vastskyd.model.cluster.events import Severity
@@ -17,8 +14,6 @@ class ShowStatus(UserRequest):
     """Returns the cluster's status."""
 
     ANSWER = views.ClusterStatus
-    ADDED: ClassVar[Mapping[str, int]] = {"brief": 1, "ignore": 6}
-
     brief: bool = False
     """Omit `problems` and `notes`, whose size grows with the cluster."""
     ignore: tuple[str, ...] = ()
@@ -39,8 +34,6 @@ class ListDisks(Paged):
     """Lists enrolled disks and candidates."""
 
     ANSWER = views.DiskList
-    ADDED: ClassVar[Mapping[str, int]] = {"state": 1, "match": 1}
-
     node: str = ""
     """List only the disks of this node."""
     disk: str = ""
@@ -78,8 +71,6 @@ class ListEvents(UserRequest):
     """Lists the most recent events."""
 
     ANSWER = views.EventList
-    ADDED: ClassVar[Mapping[str, int]] = {"before": 1, "subject": 1, "severity": 1}
-
     after: int = 0
     """List only events with a higher number."""
     limit: int = 100
@@ -258,8 +249,6 @@ class SetStorageTrust(ChangeRequest):
 class SetCluster(ChangeRequest):
     """Changes several settings of the cluster, or none if one is refused. Omitted ones stay."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"allow_unencrypted_transports": 6}
-
     copies_apart: FailureDomain | None = None
     """The failure domain."""
     transport: Transport | None = None
@@ -321,8 +310,6 @@ class ShowRecovery(UserRequest):
     """Previews a rebuild of the manager's database from the connected hosts."""
 
     ANSWER = views.RecoveryView
-    ADDED: ClassVar[Mapping[str, int]] = {"again": 5}
-
     again: bool = False
     """Preview the rebuild even if the database is intact."""
 
@@ -338,8 +325,6 @@ class FinishRecovery(UserRequest):
     """Rebuilds the manager's database from the connected hosts."""
 
     ANSWER = views.RecoveryView
-    ADDED: ClassVar[Mapping[str, int]] = {"abandon": 5}
-
     without_missing: bool = False
     """Continue even if some hosts or disks are missing."""
     abandon: tuple[str, ...] = ()

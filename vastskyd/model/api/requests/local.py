@@ -1,8 +1,5 @@
 """Defines the requests that the local host answers itself. They are available over D-Bus only."""
 
-from collections.abc import Mapping
-from typing import ClassVar
-
 from vastskyd.model.api import views
 from vastskyd.model.api.requests.base import Done, Paged, UserRequest
 from vastskyd.model.cluster.records import Encryption, Role, Transport
@@ -42,15 +39,6 @@ class InitCluster(UserRequest):
     """Creates a cluster with this host as its first node. Empty options use the configuration."""
 
     ANSWER = views.Initialised
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "transport": 1,
-        "dry_run": 1,
-        "one_manager": 4,
-        "from_disks": 5,
-        "cluster": 5,
-        "peers": 5,
-    }
-
     name: str
     """The cluster's name. API: Empty for `vastsky`."""
     addresses: tuple[str, ...] = ()
@@ -88,8 +76,6 @@ class JoinCluster(UserRequest):
     """Joins the cluster that issued `token`. Empty options use the configuration."""
 
     ANSWER = views.Initialised
-    ADDED: ClassVar[Mapping[str, int]] = {"replace": 1, "fewer_networks": 1, "dry_run": 1}
-
     token: str
     """A token from CreateToken."""
     addresses: tuple[str, ...] = ()
@@ -114,8 +100,6 @@ class LoadKey(UserRequest):
     """Stores a key on this head."""
 
     ANSWER = views.LoadedKey
-    ADDED: ClassVar[Mapping[str, int]] = {"replace": 3}
-
     key: str
     """The key, as `vastskyctl cluster key create` has printed it."""
     replace: bool = False

@@ -1,8 +1,5 @@
 """Defines the requests about shares: volumes that are served over NFS or SMB."""
 
-from collections.abc import Mapping
-from typing import ClassVar
-
 from vastskyd.model.api import views
 from vastskyd.model.api.requests.base import ChangeRequest, JobRequest, Paged, UserRequest
 from vastskyd.model.api.views.shares import NfsAccess
@@ -22,14 +19,6 @@ class ListShares(Paged):
 
 class NewShare(JobRequest, kw_only=True):
     """Base of the requests that start a share. It needs `nfs`, `smb` or both."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "time_machine": 5,
-        "domain_join": 5,
-        "dns": 5,
-        "check_address": 8,
-    }
-    ADVISORY: ClassVar[frozenset[str]] = frozenset({"check_address"})
 
     address: str
     """The floating IP address that clients mount, with its prefix length, such as `192.0.2.10/24`.
@@ -66,8 +55,6 @@ class NewShare(JobRequest, kw_only=True):
 class CreateShare(NewShare):
     """Creates a volume with an ext4 file system, and shares it."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"disk_class": 3, "labels": 3, **NewShare.ADDED}
-
     name: str
     """The name of the share and of its volume."""
     size_bytes: int
@@ -100,14 +87,6 @@ class ShareVolume(NewShare):
 
 class SetShare(JobRequest):
     """Changes a share. Omitted settings stay unchanged."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "time_machine": 5,
-        "domain_join": 5,
-        "dns": 5,
-        "check_address": 8,
-    }
-    ADVISORY: ClassVar[frozenset[str]] = frozenset({"check_address"})
 
     volume: str
     nfs: tuple[NfsAccess, ...] | None = None
@@ -166,8 +145,6 @@ class PasswordRequest(JobRequest):
 
 class AddShareUser(PasswordRequest):
     """Adds an SMB user to a share."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"read_only": 5}
 
     uid: int | None = None
     """The numeric owner of the user's files, as NFS clients see it. API: Omit it for a number that

@@ -1,8 +1,5 @@
 """Defines the requests about object stores."""
 
-from collections.abc import Mapping
-from typing import ClassVar
-
 from vastskyd.model.api import views
 from vastskyd.model.api.requests.base import JobRequest, Paged, UserRequest
 from vastskyd.model.cluster.objects.stores import WEIGHT_DEFAULT
@@ -31,9 +28,6 @@ class OnHeads(JobRequest, kw_only=True):
 
 class NewStore(OnHeads, kw_only=True):
     """Base of the requests that start an object store."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"check_address": 8}
-    ADVISORY: ClassVar[frozenset[str]] = frozenset({"check_address"})
 
     name: str
     """The store's name. Its volumes are named NAME-index and NAME-set-ID."""
@@ -91,9 +85,6 @@ class StoreRequest(JobRequest):
 class SetStore(StoreRequest):
     """Changes an object store. Omitted settings stay unchanged."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"reclaim": 3, "check_address": 8}
-    ADVISORY: ClassVar[frozenset[str]] = frozenset({"check_address"})
-
     address: str = ""
     """A new floating IP address with its prefix length."""
     check_address: bool = False
@@ -116,16 +107,12 @@ class SetStore(StoreRequest):
 class DeleteStore(StoreRequest):
     """Deletes an object store with all its objects and volumes. An external index is kept."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"keep_volumes": 3}
-
     keep_volumes: bool = False
     """Keep the volumes and their data. Those of an unfinished adoption get their names back."""
 
 
 class AddStoreKey(StoreRequest):
     """Adds an S3 access key. The job ends when all running gateways accept it."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"append_only": 3}
 
     name: str
     """The key's name, such as that of its user."""

@@ -1,8 +1,6 @@
 """Defines the requests that list and count volumes."""
 
-from collections.abc import Mapping
 from enum import StrEnum
-from typing import ClassVar
 
 from vastskyd.model.api import views
 from vastskyd.model.api.requests.base import Paged, UserRequest
@@ -23,22 +21,6 @@ class ListVolumes(Paged):
     """Lists volumes."""
 
     ANSWER = views.VolumeList
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "match": 1,
-        "head": 1,
-        "unwell": 1,
-        "attached": 1,
-        "detached": 1,
-        "unwell_first": 1,
-        "brief": 1,
-        "sort": 2,
-        "descending": 2,
-        "with_backups": 2,
-        "labels": 2,
-        "snapshot": 3,
-        "served": 8,
-    }
-
     volume: str = ""
     """Select the volume with this name or id."""
     match: str = ""

@@ -1,8 +1,5 @@
 """Defines the requests about volumes and snapshots."""
 
-from collections.abc import Mapping
-from typing import ClassVar
-
 from vastskyd.model.api import views
 from vastskyd.model.api.requests.base import ChangeRequest, JobRequest, UserRequest
 from vastskyd.model.api.requests.placement import SetLocalCopy, SetVolumeClass
@@ -15,23 +12,6 @@ SNAPSHOTS_KEPT = 24
 
 class CreateVolume(JobRequest):
     """Creates a volume."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "transport": 1,
-        "thin": 1,
-        "labels": 2,
-        "for_guest": 2,
-        "encrypt": 2,
-        "legs": 2,
-        "auto_legs": 2,
-        "disk_class": 2,
-        "local_copy": 2,
-        "near": 2,
-        "cache": 2,
-        "shared": 2,
-        "protected": 4,
-        "follow": 8,
-    }
 
     name: str
     """The volume's name. Its device will be `/dev/vastsky/NAME`."""
@@ -129,8 +109,6 @@ class SetCopies(JobRequest):
 class SetLayout(JobRequest):
     """Converts a volume to another layout online, superseding a change in progress."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"legs": 2, "auto_legs": 2}
-
     volume: str
     layout: Layout
     """The layout to convert the volume to."""
@@ -146,9 +124,6 @@ class SetLayout(JobRequest):
 class CreateSnapshot(JobRequest):
     """Creates a snapshot, also of the volume's followers at the same instant. A volume's first
     snapshot allocates space for later writes."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"alone": 8}
-    ADVISORY: ClassVar[frozenset[str]] = frozenset({"alone"})
 
     volume: str
     name: str = ""
@@ -174,9 +149,6 @@ class CreateSnapshotGroup(JobRequest):
 class DeleteSnapshot(ChangeRequest):
     """Deletes a detached snapshot, and those of the volume's followers from the same instant."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"alone": 8}
-    ADVISORY: ClassVar[frozenset[str]] = frozenset({"alone"})
-
     volume: str
     snapshot: str
     """The snapshot's name, without the volume name."""
@@ -187,9 +159,6 @@ class DeleteSnapshot(ChangeRequest):
 class RollBackVolume(ChangeRequest):
     """Rolls a detached volume and its followers back to a snapshot, saving their contents as new
     snapshots."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"alone": 8}
-    ADVISORY: ClassVar[frozenset[str]] = frozenset({"alone"})
 
     volume: str
     snapshot: str
@@ -216,11 +185,6 @@ class DetachSnapshot(JobRequest):
 
 class CloneVolume(JobRequest):
     """Clones a volume or snapshot. The job completes when the clone is independent of it."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {
-        **dict.fromkeys(("size_bytes", "labels", "for_guest"), 2),
-        **dict.fromkeys(("shared", "disk_class", "local_copy", "cache", "near"), 3),
-    }
 
     volume: str
     name: str
@@ -304,9 +268,6 @@ class ServeVolume(ChangeRequest):
     """Exports a volume over iSCSI, or changes its export. The CHAP credentials never change."""
 
     ANSWER = views.ServedAt
-    ADDED: ClassVar[Mapping[str, int]] = {"no_address": 2, "check_address": 8}
-    ADVISORY: ClassVar[frozenset[str]] = frozenset({"check_address"})
-
     volume: str
     initiators: tuple[str, ...]
     """The iSCSI names (IQNs) of the initiators that may connect. Replaces the current list. API:
@@ -323,14 +284,6 @@ class ServeVolume(ChangeRequest):
 
 class ServeMount(ChangeRequest):
     """Mounts a volume on its head and runs services there, or changes these settings."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "host_network": 7,
-        "mount_point": 8,
-        "mount_options": 8,
-        "check_address": 8,
-    }
-    ADVISORY: ClassVar[frozenset[str]] = frozenset({"check_address"})
 
     volume: str
     units: tuple[str, ...] = ()
@@ -397,8 +350,6 @@ class SetFollow(ChangeRequest):
 
 class SetVolume(JobRequest):
     """Changes several settings of a volume, or none if one is refused. Omitted ones stay."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"follow": 8}
 
     volume: str
     for_guest: bool | None = None
@@ -472,8 +423,6 @@ class SetVolume(JobRequest):
 class DeleteVolume(JobRequest):
     """Deletes a detached volume."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"when_unused": 3}
-
     volume: str
     when_unused: bool = False
     """Keep the volume's snapshots and unfinished clones. If it has any, it is renamed to
@@ -482,8 +431,6 @@ class DeleteVolume(JobRequest):
 
 class AttachVolume(JobRequest):
     """Attaches a volume."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"also": 2, "revoke": 4}
 
     volume: str
     head: NodeId
@@ -517,8 +464,6 @@ class FailoverVolume(JobRequest):
 class ScrubVolume(JobRequest):
     """Verifies a volume's copies or parity. Copies that differ are repaired from the majority."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"rewrite_parity": 2, "keep": 3}
-
     volume: str
     rewrite_parity: bool = False
     """Recompute parity that does not match the data. The data stays as it is."""
@@ -530,8 +475,6 @@ class ScrubVolume(JobRequest):
 class DetachVolume(JobRequest):
     """Detaches a volume. The job fails if the volume is in use."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"head": 2}
-
     volume: str
     head: str = ""
     """Detach the volume only from this node. If it is not attached there, nothing changes and the
@@ -542,8 +485,6 @@ class ExplainPlacement(UserRequest):
     """Reports whether a volume would fit, with a reason for each disk."""
 
     ANSWER = views.Placement
-    ADDED: ClassVar[Mapping[str, int]] = {"legs": 2, "disk_class": 2}
-
     size_bytes: int
     """The size of the planned volume in bytes."""
     copies: int = 2

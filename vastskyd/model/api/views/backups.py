@@ -1,7 +1,6 @@
 """Defines the views of backup targets, of the backups on them, and of a volume's backup status."""
 
-from collections.abc import Mapping
-from typing import Any, ClassVar
+from typing import Any
 
 from vastskyd.model.cluster.backups import UnreadableVolume
 from vastskyd.model.record import Duration, PointInTime, Record
@@ -28,8 +27,6 @@ class RetainedBackupsView(Record):
 
 class BackupTargetView(Record):
     """A backup target, without its credentials."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"retained": 3}
 
     name: str
     """The target's name in this cluster."""
@@ -58,8 +55,6 @@ class BackupTargetList(Record):
 
 class VolumeBackup(Record):
     """A complete backup on a target."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"suspect": 4, "labels": 7, "follows": 8, "followers": 8}
 
     name: str
     """The backup's name, VOLUME@TIME."""
@@ -129,8 +124,6 @@ class OriginView(Record):
 
 class BackupStatus(Record):
     """The schedule and the last results of a volume's backups to one target."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"full_every_s": 3, "last_full_s": 3, "weekday": 3}
 
     target: str
     """The target's name."""

@@ -1,8 +1,8 @@
 """Defines the views of the status of the cluster, its problems, jobs and events."""
 
-from collections.abc import Container, Mapping
+from collections.abc import Container
 from enum import StrEnum
-from typing import ClassVar, Self
+from typing import Self
 
 import msgspec
 
@@ -26,8 +26,6 @@ class SubjectType(StrEnum):
 
 class Problem(Record):
     """A current problem that an administrator should know about."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"rebuild_start_s": 2, "reached_by": 4, "cause": 7}
 
     kind: str
     """The kind of problem, as a fixed identifier; vastskyd(8) lists them."""
@@ -106,8 +104,6 @@ class DiskStates(Record):
 class VolumeHealths(Record):
     """The number of volumes by health. Each volume is counted once."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"faulty": 6}
-
     redundant: int = 0
     """Healthy, with two or more copies or with parity."""
     single: int = 0
@@ -145,37 +141,6 @@ class ServiceStates(Record):
 
 class ClusterStatus(Record):
     """The state of the whole cluster."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "transport": 1,
-        "problem_count": 1,
-        "worst_problems": 1,
-        "volumes_single": 1,
-        "time_s": 1,
-        "managers": 1,
-        "used_bytes": 2,
-        "free_unreachable_bytes": 2,
-        "free_unschedulable_bytes": 2,
-        "node_states": 2,
-        "key_id": 2,
-        "disk_states": 2,
-        "volume_healths": 2,
-        "volume_bytes": 2,
-        "tolerated_failures": 2,
-        "default_cache": 2,
-        "trust_storage_hosts": 3,
-        "default_copies": 3,
-        "blocking_manager": 4,
-        "volumes_without_backup": 4,
-        "managers_down": 5,
-        "allow_unencrypted_transports": 6,
-        "volumes_over_iscsi": 6,
-        "volumes_over_nvme": 6,
-        "service_states": 8,
-        "standby_manager": 8,
-        "standby_copy": 8,
-        "automatic_takeover": 8,
-    }
 
     cluster: ClusterId
     """The cluster's id."""

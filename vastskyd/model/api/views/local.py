@@ -1,8 +1,5 @@
 """Defines the views of one host, which are available without the manager."""
 
-from collections.abc import Mapping
-from typing import ClassVar
-
 from vastskyd.model.api.views.nodes import DiskView
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.ids import ClusterId, NodeId, VolumeId
@@ -11,8 +8,6 @@ from vastskyd.model.record import Record
 
 class LocalVolume(Record):
     """A volume that is attached to this host, in the state that the host's kernel shows."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"shared": 2}
 
     id: VolumeId
     """The volume's id."""
@@ -36,8 +31,6 @@ class LocalVolume(Record):
 class LocalView(Record):
     """The state of this host, available without the manager."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"problems": 1, "standby_manager": 8}
-
     version: str
     """The version of the running vastskyd."""
     node: str
@@ -60,8 +53,6 @@ class LocalView(Record):
 
 class Initialised(Record):
     """This host after it has created or joined a cluster."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"problems": 2, "warnings": 6}
 
     cluster: ClusterId
     """The cluster's id."""

@@ -1,8 +1,5 @@
 """Defines the views of nodes, disks and placement."""
 
-from collections.abc import Mapping
-from typing import ClassVar
-
 from vastskyd.model.api.views.pairs import FenceDeviceView
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.cluster.smart import SmartHealth
@@ -12,27 +9,6 @@ from vastskyd.model.record import Duration, PointInTime, Record
 
 class NodeView(Record):
     """A host of the cluster."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "version": 1,
-        "unreached": 1,
-        "disks": 1,
-        "maintenance": 1,
-        "attached": 1,
-        "standby_for": 1,
-        "lost": 2,
-        "rebuild_start_s": 2,
-        "capacity_bytes": 2,
-        "used_bytes": 2,
-        "free_bytes": 2,
-        "allowed_units": 2,
-        "key_ids": 2,
-        "kernel_fault": 3,
-        "unsupported": 3,
-        "allowed_mount_points": 8,
-        "fence_devices": 8,
-        "standby_copy": 8,
-    }
 
     id: NodeId
     """The node's name, which is also its id."""
@@ -121,17 +97,6 @@ class SmartView(Record):
 class DiskView(Record):
     """A disk of a storage host, enrolled or not."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "device": 1,
-        "sector_bytes": 1,
-        "zeroed_bytes": 2,
-        "zeroing": 2,
-        "disk_class": 2,
-        "flush_us": 3,
-        "slow_flush": 3,
-        "in_use": 4,
-    }
-
     id: DiskId
     """The disk's id; empty if the disk is not enrolled."""
     node: NodeId
@@ -218,14 +183,6 @@ class DiskVerdict(Record):
 
 class Placement(Record):
     """Whether a volume would fit, and why."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "largest_bytes": 1,
-        "data_legs": 2,
-        "parity_legs": 2,
-        "raw_bytes": 2,
-        "tolerated_failures": 2,
-    }
 
     fits: bool
     """Whether the volume fits."""

@@ -1,16 +1,11 @@
 """Defines the views of the recovery of the manager's database."""
 
-from collections.abc import Mapping
-from typing import ClassVar
-
 from vastskyd.model.cluster.identity import start_caution
 from vastskyd.model.record import Duration, Record
 
 
 class RecoveredVolume(Record):
     """A volume that was found on the disks."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"parity_legs": 2}
 
     name: str
     """The volume's name."""
@@ -30,8 +25,6 @@ class RecoveredVolume(Record):
 
 class RecoveryView(Record):
     """What a rebuild of the manager's lost database would find, or has found."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"lost": 5, "in_use": 5, "warnings": 5, "outsiders": 8}
 
     recovering: bool
     """Whether the manager still has no database."""

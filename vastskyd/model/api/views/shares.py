@@ -1,8 +1,5 @@
 """Defines the views of shares. They contain no password hashes."""
 
-from collections.abc import Mapping
-from typing import ClassVar
-
 from vastskyd.model.api.views.cluster import Problem
 from vastskyd.model.cluster.serving import ServiceState
 from vastskyd.model.ids import NodeId, VolumeId
@@ -11,8 +8,6 @@ from vastskyd.model.record import Record
 
 class NfsAccess(Record):
     """A network whose clients may mount a share over NFS."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"all_squash": 5, "insecure": 5}
 
     network: str
     """An IP network such as `192.0.2.0/24`. The longest matching prefix applies to a client."""
@@ -28,8 +23,6 @@ class NfsAccess(Record):
 
 class ShareUserView(Record):
     """An SMB user of a share."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"read_only": 5}
 
     name: str
     """The user's name, in lower case."""
@@ -61,14 +54,6 @@ class ShareDomain(Record):
 
 class ShareView(Record):
     """A volume that is served over NFS or SMB."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "used_bytes": 3,
-        "free_bytes": 3,
-        "time_machine": 5,
-        "domain": 5,
-        "errors": 6,
-    }
 
     id: VolumeId
     """The id of the share's volume."""

@@ -1,8 +1,6 @@
 """Defines the views of object stores. They contain no secrets."""
 
-from collections.abc import Mapping
 from enum import StrEnum
-from typing import ClassVar
 
 from vastskyd.model.api.views.cluster import Problem
 from vastskyd.model.cluster.serving import ServiceState
@@ -23,8 +21,6 @@ class StoreState(StrEnum):
 
 class StorePartView(Record):
     """The index or a set of an object store."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"errors": 6}
 
     id: int
     """The set's id; 0 for the index."""
@@ -64,8 +60,6 @@ class StorePartView(Record):
 
 class StoreKeyView(Record):
     """An S3 access key, without its secret."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"append_only": 3}
 
     name: str
     """The key's name."""

@@ -1,8 +1,5 @@
 """Defines the views of volumes, snapshots and the I/O load."""
 
-from collections.abc import Mapping
-from typing import ClassVar
-
 from vastskyd.model.api.views.backups import BackupStatus, OriginView, RetainedBackupsView
 from vastskyd.model.api.views.cluster import Problem
 from vastskyd.model.cluster.lost_ranges import LostRange
@@ -23,8 +20,6 @@ from vastskyd.model.record import Duration, PointInTime, Record
 
 class LegView(Record):
     """One copy of a segment, or with parity its share of the data and parity."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"offset_bytes": 1, "write_back": 2}
 
     node: NodeId
     """The node that has the leg's disk."""
@@ -63,8 +58,6 @@ class KeptLegView(Record):
 class SegmentView(Record):
     """A part of a volume, or a journal, with its own legs."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"data_legs": 2, "parity_legs": 2, "journal": 2, "kept": 5}
-
     index: int
     """The segment's number, from 0. Journals are numbered from 5000."""
     length_bytes: int
@@ -102,8 +95,6 @@ class ChangeList(Record):
 class VolumeCopy(Record):
     """The header of a stream of `vastskyctl volume export`, which identifies its source."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"sector_bytes": 2, "decrypted": 2}
-
     volume: str
     """The name of the volume that was exported."""
     snapshot: str
@@ -126,8 +117,6 @@ class VolumeCopy(Record):
 
 class SnapshotView(Record):
     """A point-in-time copy of a volume."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"pending": 2}
 
     name: str
     """The snapshot's name, which follows the volume's and an `@`."""
@@ -163,16 +152,6 @@ class SnapshotList(Record):
 
 class ServiceView(Record):
     """The services that follow a volume from head to head."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "host_network": 7,
-        "mount_options": 8,
-        "undone": 8,
-        "restarts": 8,
-        "restarted_s": 8,
-        "restart_cause": 8,
-        "pending_unit": 8,
-    }
 
     kind: ServiceKind
     """How the volume is served."""
@@ -224,52 +203,6 @@ class UserView(Record):
 
 class VolumeView(Record):
     """A volume of the cluster."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "sector_bytes": 1,
-        "created_s": 1,
-        "transport": 1,
-        "initiators": 1,
-        "thin": 1,
-        "snapshots": 1,
-        "space_bytes": 1,
-        "space_used_bytes": 1,
-        "snapshot_every_s": 1,
-        "snapshot_keep": 1,
-        "served_address": 2,
-        "service": 2,
-        "backups": 2,
-        "data_legs": 2,
-        "parity_legs": 2,
-        "auto_legs": 2,
-        "journals": 2,
-        "raw_bytes": 2,
-        "tolerated_failures": 2,
-        "clone_pending": 2,
-        "clone_obstacle": 2,
-        "labels": 2,
-        "for_guest": 2,
-        "disk_class": 2,
-        "outside_class": 2,
-        "local_copy": 2,
-        "local_copy_note": 2,
-        "key_id": 2,
-        "cache": 2,
-        "cache_note": 2,
-        "shared": 2,
-        "users": 2,
-        "origin": 3,
-        "deleting": 3,
-        "reclaimable_bytes": 3,
-        "identity": 4,
-        "protected": 4,
-        "policies": 4,
-        "stopped": 5,
-        "lost_ranges": 5,
-        "errors": 6,
-        "follows": 8,
-        "followers": 8,
-    }
 
     id: VolumeId
     """The volume's id, 24 hexadecimal digits."""
@@ -404,8 +337,6 @@ class VolumeView(Record):
 class ServedAt(Record):
     """The connection settings of a volume's iSCSI target."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"changed": 3, "changed_settings": 5, "warnings": 8}
-
     target: str
     """The target's name."""
     portals: tuple[str, ...]
@@ -467,8 +398,6 @@ class BackupOverview(VolumeList):
 
 class VolumeCounts(Record):
     """How many volumes there are."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"served": 8}
 
     all: int
     """The number of matching volumes."""

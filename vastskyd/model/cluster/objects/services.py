@@ -1,7 +1,6 @@
 """Defines what a head needs to run one volume of an object store, and what its gateway reports."""
 
-from collections.abc import Mapping
-from typing import ClassVar, Final
+from typing import Final
 
 from vastskyd.model.cluster.digests import digest_of
 from vastskyd.model.record import SparseRecord
@@ -41,8 +40,6 @@ class SetRoute(SparseRecord):
 class GatewayKey(SparseRecord):
     """An S3 access key."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"append_only": 3}
-
     id: str
     secret: str
     name: str = ""
@@ -58,8 +55,6 @@ class GatewayKey(SparseRecord):
 
 class GatewayConfig(SparseRecord):
     """The part of a gateway's settings that changes without a restart."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"reclaimed_ms": 3, "keeps_files": 5}
 
     sets: tuple[SetRoute, ...] = ()
     keys: tuple[GatewayKey, ...] = ()

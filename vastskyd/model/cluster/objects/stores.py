@@ -5,8 +5,7 @@ settings, so that its disks keep them. With an external index, that volume is on
 for the settings and the floating address.
 """
 
-from collections.abc import Mapping
-from typing import ClassVar, Final
+from typing import Final
 
 from vastskyd.model.cluster.objects.services import Spread
 from vastskyd.model.ids import NodeId, VolumeId
@@ -66,8 +65,6 @@ class StorePart(SparseRecord):
 
 
 class StoreSet(SparseRecord):
-    ADDED: ClassVar[Mapping[str, int]] = {"forced": 4}
-
     id: int
     volume: VolumeId
     weight: int = WEIGHT_DEFAULT
@@ -85,8 +82,6 @@ class StoreSet(SparseRecord):
 
 class StoreKey(SparseRecord):
     """An S3 access key."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"append_only": 3}
 
     name: str
     id: str
@@ -137,13 +132,6 @@ class AdoptedVolume(SparseRecord):
 
 
 class StoreSettings(SparseRecord):
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "reclaimed_ms": 3,
-        "adopted": 3,
-        "releasing": 3,
-        "refusal": 3,
-    }
-
     name: str
     ca: KeyPair
     internal: KeyPair

@@ -3,21 +3,13 @@
 # Marks the floating addresses for kernel/networks.py. Without a route, a metric has no effect.
 readonly FLOATING_METRIC=1987275641
 
-# Prints the lines ADDRESS='...' of the volumes whose address this host has.
-announced_addresses() {
-    local markers=("${SETTINGS%/*}"/*/announced)
-    ((${#markers[@]} == 0)) || grep -hs ^ADDRESS= "${markers[@]/%announced/environment}" || true
-}
-
 # Sets INTERFACE to the first interface in the address's network, and HOST_ADDRESS to the host's own
-# address there, if possible a lasting one. The steps of 0.9.0 and earlier add floating addresses with
-# the network's prefix length, so those look like the host's.
+# address there, if possible a lasting one.
 find_interface() {
-    local link own flags floating
-    floating="$(announced_addresses) '$ADDRESS'"
+    local link own flags
     INTERFACE=''
     while read -r _ link _ own flags; do
-        [[ ${own#*/} == "${ADDRESS#*/}" && $floating != *"'$own'"* ]] || continue
+        [[ ${own#*/} == "${ADDRESS#*/}" ]] || continue
         [[ -n $INTERFACE ]] || INTERFACE=$link HOST_ADDRESS=${own%/*}
         if [[ $link == "$INTERFACE" && ! $flags =~ " "(temporary|deprecated|tentative)" " ]]; then
             HOST_ADDRESS=${own%/*}

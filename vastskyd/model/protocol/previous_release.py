@@ -1,0 +1,26 @@
+"""Holds everything that is needed only beside hosts of the previous release.
+
+Recording a release changes `RELEASE`, empties `NEW`, and deletes the other names with their uses.
+"""
+
+from typing import Final
+
+RELEASE: Final = "0.10.0"
+
+NEW: Final[frozenset[str]] = frozenset()
+"""The requests ("Type") and fields ("Type.field") that it lacks, including the fields of records
+inside requests. They are refused until all hosts are upgraded (`manager/state/upgrade.py`)."""
+
+CAPABILITY_NAMES: Final = (
+    "salvage", "blank_check", "unencrypted_transports", "host_network", "mount_points",
+    "followers", "standby_manager",
+)  # fmt: skip
+"""Its leader gives volumes with these features only to hosts that report the names."""
+
+JOIN_WITHOUT_LEVEL: Final = {"level": 0}
+"""Its managers reject `Join.level`, so a joining host repeats its request with this change."""
+
+
+def has_other_digest(digest: str) -> bool:
+    """Returns whether its leader has stored this digest of a request, which cannot be compared."""
+    return not digest.startswith("sha256:")
