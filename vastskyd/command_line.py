@@ -7,11 +7,12 @@ from functools import partial
 from pathlib import Path
 
 from vastskyd import __version__
+from vastskyd.architectures import architecture_refusal
 from vastskyd.config.system_paths import start_hint
 
 
 def main() -> None:
-    """Runs the program. Exits with status 1 on failure, and 2 if the configuration is invalid.
+    """Runs the program. Exits with status 1 on failure, and 2 if a restart would not help.
 
     Modules are imported only when needed: `systemctl reload` waits for `--check-config`.
     """
@@ -71,6 +72,9 @@ def _run_daemon(config: Path | None, *, check_only: bool) -> None:
     if check_only:  # scripts may take any text on standard error for a failure
         sys.stdout.writelines(f"warning: {each}\n" for each in warnings)
         return
+    if refusal := architecture_refusal():
+        sys.stderr.write(f"{refusal}\n")
+        sys.exit(2)
     if os.geteuid() != 0:
         hint = start_hint("use `systemctl start vastskyd`")
         sys.stderr.write(f"vastskyd must run as root; {hint}\n")
