@@ -40,7 +40,7 @@ REPORTED = {
     ("vastsky-objects", "vastsky-objects"): "vastsky-objects",  # by served/objects.py
     ("nfs-kernel-server", "nfs-utils"): "exportfs nfsdcld rpc.mountd",  # by served/target.py
     ("samba", "samba"): "net smbcontrol smbd",  # likewise; samba depends on its tools
-    ("xfsprogs", "xfsprogs"): "xfs_growfs",  # by `must` in served/steps/
+    ("xfsprogs", "xfsprogs"): "xfs_growfs",  # by `require_to_grow` in served/steps/
     ("btrfs-progs", "btrfs-progs"): "btrfs",  # likewise
 }
 BESIDE_THEIR_CALLERS = {"refuse-removal", "vastskyd", "vastsky-csi", "vastsky-libvirt-hook"}

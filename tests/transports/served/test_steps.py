@@ -255,6 +255,19 @@ def test_other_file_systems_grow_while_they_are_mounted(head, mounted):
 
 
 @pytest.mark.long
+@pytest.mark.parametrize(
+    ("mounted", "program", "package"),
+    [(XFS, "xfs_growfs", "xfsprogs"), (BTRFS, "btrfs", "btrfs-progs")],
+    ids=["xfs", "btrfs"],
+    indirect=["mounted"],
+)
+def test_a_growth_names_the_package_that_it_lacks(head, mounted, program, package):
+    hidden = f'command() {{ [[ $* != "-v {program}" ]] && builtin command "$@"; }}'
+    head.directory.mark_started(started=True)
+    assert f"install the package {package} on" in head.step("mount_reload", hidden)
+
+
+@pytest.mark.long
 @pytest.mark.parametrize("mounted", [XFS], ids=["xfs"], indirect=True)
 def test_a_shutdown_of_xfs_is_a_problem(head, mounted):
     def problem():

@@ -148,14 +148,27 @@ grow_file_system() {
     is_mounted "$MOUNT" || return 0
     case ${BASH_REMATCH[1]} in
     ext[34]) must "grow the file system" resize2fs "$DEVICE" ;;
-    xfs) must "grow the file system" xfs_growfs -d "$MOUNT" ;;
+    xfs) grow_xfs ;;
     btrfs) grow_btrfs ;;
     esac
+}
+
+grow_xfs() {
+    require_to_grow xfs_growfs xfsprogs
+    must "grow the file system" xfs_growfs -d "$MOUNT"
 }
 
 # Linux refuses any size below 256 MiB, even the present one (btrfs_ioctl_resize in fs/btrfs/ioctl.c).
 grow_btrfs() {
     local size_bytes
     size_bytes=$(blockdev --getsize64 "$DEVICE") || fail "cannot read the volume's size"
-    ((size_bytes < 256 << 20)) || must "grow the file system" btrfs filesystem resize max "$MOUNT"
+    ((size_bytes >= 256 << 20)) || return 0
+    require_to_grow btrfs btrfs-progs
+    must "grow the file system" btrfs filesystem resize max "$MOUNT"
+}
+
+# require_to_grow PROGRAM PACKAGE
+require_to_grow() {
+    command -v "$1" >/dev/null || fail "cannot grow the file system: $1 is missing; install the" \
+        "package $2 on every head"
 }
