@@ -84,6 +84,17 @@ async def test_a_sandbox_that_is_added_later_gets_access_too(site):
 
 
 @story
+async def test_a_oneshot_unit_runs_once_per_mount_and_knows_its_path(site):
+    command = "sh -ec 'echo started >>$VASTSKY_MOUNT/starts'"
+    site.install("db.service", f"[Service]\nType=oneshot\nExecStart={command}")
+    await site.serve("--unit db.service")
+    await asyncio.sleep(20)
+    assert starts(site.n1) == 1
+    await site.run("volume move db n2")
+    assert starts(site.n2) == 2
+
+
+@story
 async def test_a_socket_stops_and_starts_with_its_unit(site):
     site.install("db.service", recording(MOUNT))
     site.install("db.socket", "[Socket]\nListenStream=/run/db\n[Install]\nWantedBy=story.target")

@@ -288,7 +288,8 @@ class ServeMount(ChangeRequest):
     volume: str
     units: tuple[str, ...] = ()
     """A systemd service to run while the volume is mounted. Each head must list it in
-    `serve.units`. Replaces the current list. API: Empty keeps it."""
+    `serve.units`. It gets the variables `VASTSKY_MOUNT` and `VASTSKY_ADDRESS`, and with
+    `Type=oneshot` it runs once per mount. Replaces the current list. API: Empty keeps it."""
     no_units: bool = False
     """Remove all units, so that the volume is only mounted."""
     address: str = ""
@@ -304,14 +305,19 @@ class ServeMount(ChangeRequest):
     """The default gateway of the floating address; empty for the head's gateway in that network.
     API: Omit it to keep the current one."""
     owner: str | None = None
-    """The user who owns the mount point on every head; empty to leave the owner unchanged. API:
-    Omit it to keep the current one."""
+    """The user who owns the mount point on every head; empty to leave the owner unchanged. If the
+    user's IDs differ on the next head, converting them delays a failover by a minute or more per
+    million files. API: Omit it to keep the current one."""
     mkfs: bool = False
-    """Create an ext4 file system before the next mount, unless the volume has a signature."""
+    """Create an ext4 file system before the next mount, unless the volume has a signature. Heads
+    also mount an existing ext2, ext3, XFS or Btrfs. A protected volume that has been attached is
+    first read completely to check that it is blank, which can take an hour per TiB."""
     host_network: bool | None = None
     """Add the floating address to the head's own interface instead of a network namespace. The
     head's firewall, routes and resolver then apply, and containers can publish ports there. A
-    change restarts the units. API: Omit it to keep the current setting."""
+    namespace cannot reach a resolver on the head's loopback address, and does not contain the
+    containers that a daemon starts. A change restarts the units. API: Omit it to keep the current
+    setting."""
     mount_point: str | None = None
     """Where to mount the volume; empty for `/srv/vastsky/NAME`. Each head must list the path in
     `serve.mount_points`. A change restarts the units, and is undone if they then fail to start.
@@ -319,7 +325,8 @@ class ServeMount(ChangeRequest):
     mount_options: str | None = None
     """A comma-separated list of `noatime`, `nodiratime`, `lazytime`, `noexec`, `usrquota`,
     `grpquota` and `prjquota`; empty for none. Replaces the current list, and mounts the volume
-    again. API: Omit it to keep the current list."""
+    again. On ext4, set quotas when the file system is created, or first enable them with
+    `tune2fs -Q`. API: Omit it to keep the current list."""
 
 
 class StopServing(ChangeRequest):
@@ -341,8 +348,9 @@ class SetFollow(ChangeRequest):
 
     volume: str
     main: str
-    """The main volume, with which this one attaches, moves, fails over and is backed up. API: Empty
-    for none."""
+    """The main volume, with which this one attaches, moves, fails over and is backed up. A running
+    unit with `ProtectSystem=strict` may need a restart before it can write to a new follower. API:
+    Empty for none."""
 
     def named_volumes(self) -> tuple[str, ...]:
         return (self.volume, self.main) if self.main else (self.volume,)
