@@ -57,7 +57,7 @@ ASSUMED = {
     "placement": {"": "volume create vm18 1G; disk set host1-0 host2-0 --class hdd"},
     "policies": {"": NAS},
     "services": {"volume serve shop": "volume create shop 1G --attach head1;"
-                 " volume serve shop --mount --mkfs; volume serve shop --stop"},
+                 " volume serve shop --mount --mkfs --owner mysql"},
     "shares": {"share user remove": "share user add docs bob",
                "volume set": "snapshot create docs@monday"},
     "snapshots": {"": f"{DATA}; volume create golden 1G",

@@ -83,8 +83,9 @@ def test_the_recipe_publishes_a_port(cluster: Cluster) -> None:
     cluster.lab.each(build_image, BOTH)
     RECIPE.follow(cluster, 1, 2, 3, 4)
     assert "first" in notes(cluster, "first")
-    refused = cluster[SECOND].run("systemctl start web", LIMIT_S, check=False)
-    assert "Assertion failed" in refused.stderr
+    cluster[SECOND].run("systemctl start web", LIMIT_S)  # skipped; Compose itself would fail
+    assert cluster[SECOND].run("systemctl show -P ActiveState web").stdout.strip() == "inactive"
+    assert not containers(cluster[SECOND])
 
 
 def test_a_killed_container_is_started_again(cluster: Cluster) -> None:
