@@ -65,7 +65,6 @@ ASSUMED = {
                   "snapshot create db": GROUP,
                   "volume attach": "snapshot create data@monday"},
     "thin-provisioning": {"volume detach": "volume attach data"},
-    "upgrading": {"volume set wal": "volume create db 1G; volume create wal 1G"},
     "virtual-machines": {"volume set vm1-data": "volume create vm1-data 1G --for-guest --shared"},
     "volumes": {"": "volume create old 1G"},
 }  # fmt: skip

@@ -2,7 +2,6 @@
 
 from pathlib import Path
 
-from tools.docgen.capabilities import RELEASES_PAGE, with_features
 from tools.docgen.cli_manual import MANUAL_PAGE, with_commands
 from tools.docgen.dbus_manual import manual_page
 from tools.docgen.dbus_xml import documented_xml
@@ -18,7 +17,6 @@ def documents() -> dict[Path, str]:
         ROOT / "docs/man/org.vastsky.Vastsky1.5.md": manual_page(),
         ROOT / "packaging/org.vastsky.Vastsky1.xml": documented_xml(),
         MANUAL_PAGE: with_commands(MANUAL_PAGE.read_text()),
-        RELEASES_PAGE: with_features(RELEASES_PAGE.read_text()),
         JSON_PAGE: with_types(JSON_PAGE.read_text()),
         DAEMON_PAGE: with_problems(DAEMON_PAGE.read_text()),
         TROUBLESHOOTING_PAGE: with_index(TROUBLESHOOTING_PAGE.read_text()),
