@@ -97,12 +97,6 @@ def documents(package: Package) -> frozenset[str]:
     )
 
 
-def moved_pages() -> dict[str, str]:
-    """Returns the former pages of the manual, each with the page that has its contents now."""
-    lines = (ROOT / "packaging/manual/moved-pages").read_text().splitlines()
-    return dict(line.split() for line in lines if not line.startswith("#"))
-
-
 def documents_named() -> dict[str, str]:
     """By man pages: the file of each, and the package that they say has it ("" if they do not)."""
     named = r"\*(/usr/share/doc/[^*]+)\*(?:\s+\(package\s+\*([\w-]+)\*\))?"

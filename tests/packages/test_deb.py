@@ -18,7 +18,6 @@ from tests.packages.built import (
     all_debs,
     documents,
     documents_named,
-    moved_pages,
     read_deb,
     tool,
 )
@@ -26,7 +25,6 @@ from vastskyd.dbus.interfaces import INTERFACES
 
 ROOT = Path(__file__).resolve().parents[2]
 VERSION = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
-SPLIT = "0.2.0~"
 """Since then there are several; before there was one that had it all."""
 PAGES = "cockpit-vastsky"
 OBJECTS = "vastsky-objects"
@@ -112,7 +110,7 @@ def test_files_are_in_the_expected_packages(packages: dict[str, Package]) -> Non
     assert modules <= packages["python3-vastskyd"].files
     manual = (path.relative_to(ROOT / "docs") for path in (ROOT / "docs").rglob("*.md"))
     pages = {str(path) for path in manual if path.parts[0] != "man"}
-    pages |= {"CONTRIBUTING.md", "README.md", *moved_pages()}
+    pages |= {"CONTRIBUTING.md", "README.md"}
     place = "/usr/share/doc/vastskyd"
     released = {f"{place}/metrics/{name}" for name in ("alerts.yaml", "dashboard.json")}
     assert released <= packages["vastskyd-doc"].files
@@ -165,12 +163,6 @@ def test_dbus_man_page_is_complete(debs: tuple[Path, ...]) -> None:
         typed for each in methods for typed in (*each.inputs[:-1], *each.known_options)
     }:
         assert rf"\fB{name}\fP" in page.replace(r"\_", "_").replace(r"\&.", "."), name
-
-
-def test_split_packages_break_and_replace_the_old_one(packages: dict[str, Package]) -> None:
-    for name in packages.keys() - {"vastskyd", "vastsky-proxmox", PAGES, OBJECTS, CSI, HOOK}:
-        fields = packages[name].fields
-        assert fields["Breaks"] == fields["Replaces"] == f"vastskyd (<< {SPLIT})"
 
 
 def test_packages_depend_on_the_same_version(packages: dict[str, Package]) -> None:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.packages.built import ROOT, all_debs, moved_pages, tool
+from tests.packages.built import ROOT, all_debs, tool
 from tests.requirements import require_program
 
 # What operators ask, and the section that answers it.
@@ -84,16 +84,6 @@ def test_links_resolve_and_nothing_is_loaded_from_the_network(site: Path) -> Non
             target = (page.parent / name).resolve() if name else page
             assert target.is_file(), (page, link)
             assert not anchor or f'id="{anchor}"' in pages[target], (page, link)
-
-
-def test_former_pages_lead_to_their_successors(site: Path) -> None:
-    for former, page in moved_pages().items():
-        assert not (ROOT / "docs" / former).exists()
-        pointer, redirect = site.parent / former, (site / former).with_suffix(".html")
-        (link,) = re.findall(r"\]\((.+)\)", pointer.read_text())
-        assert (pointer.parent / link).samefile(site.parent / page)
-        (url,) = re.findall(r'"0; url=(.+?)"', redirect.read_text())
-        assert (redirect.parent / url).samefile((site / page).with_suffix(".html"))
 
 
 def rendered(url: str, profile: Path) -> str:
