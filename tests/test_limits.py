@@ -50,7 +50,7 @@ from vastskyd.model.cluster.volume_settings import VolumeSettings
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.ondisk.disk_metadata import AREA_START_BYTES, EXTENTS_MAX
 from vastskyd.model.protocol.certificates import DAY_S, NODE_LIFE_S
-from vastskyd.model.protocol.pair_requests import HOLD_S, PATIENCE_S, WINDOW_S
+from vastskyd.model.protocol.pair_requests import HOLD_S, PATIENCE_S, SILENT_S, WINDOW_S
 from vastskyd.model.record import Record
 from vastskyd.model.segment_layout import extent_length
 from vastskyd.model.state.desired_state import (
@@ -208,6 +208,7 @@ def test_numbers_in_the_notes_match_the_code() -> None:
     options = f"{pairs.OPTIONS_MAX} options of {pairs.OPTION_LENGTH_MAX:,} characters"
     assert options in said["fence devices per host"][1]
     assert f"for {HOLD_S:g} s" in said["the manager waits for a silent standby manager"][1]
+    assert f"for {SILENT_S:g} s" in said["the manager waits for a silent standby manager"][1]
     assert f"within {WINDOW_S:g} s" in said["a standby manager fences a silent manager"][1]
     days = int(join._VALID_MAX_S / DAY_S)
     assert f"{days} d at most" in said["join token lifetime"][1]
