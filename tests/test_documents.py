@@ -9,6 +9,7 @@ import pytest
 from vastskyd.config.settings import EFFECTS, Config
 from vastskyd.manager.features.objects import creation as store_creation
 from vastskyd.model import device_names
+from vastskyd.model.api.problems import ProblemKind
 from vastskyd.model.cluster import network
 from vastskyd.model.cluster.objects import stores
 from vastskyd.model.cluster.volume_settings import VolumeSettings
@@ -19,11 +20,30 @@ from vastskyd.store.etcd import members
 TOP = Path(__file__).resolve().parents[1]
 INDEX = TOP / "docs/index.md"
 PAGES = sorted([*TOP.glob("*.md"), *(TOP / "docs").rglob("*.md")])
+GUIDE = sorted((TOP / "docs/guide").glob("*.md"))
+ON_PROBLEMS = ("guide/troubleshooting.md", "guide/monitoring.md")
+# The upgrade guide, and the descriptions of formats.
+ON_RELEASES = (
+    "guide/upgrading.md",
+    "internals/backups.md",
+    "internals/objects.md",
+    "internals/on-disk.md",
+    "internals/protocol.md",
+    "reference/volume-stream.md",
+)
 UNITS = sorted((TOP / "units").iterdir())
 MANUALS = {page.name.removesuffix(".md") for page in (TOP / "docs/man").glob("*.md")}
 # Paths in documents are relative to the top, or to the package.
 FOLDERS = (TOP, TOP / "vastskyd")
 OURS = re.compile(r"\b((?:org\.vastsky|vastsky)[\w.-]*?)(?:\\\*|\*)*\((\d)\)")
+
+
+def pages_except(pages: list[Path], names: tuple[str, ...]) -> list[Path]:
+    return sorted({*pages} - {TOP / "docs" / name for name in names})
+
+
+def without_code_blocks(page: Path) -> str:
+    return re.sub(r"^ *```.*?^ *```", "", page.read_text(), flags=re.M | re.S)
 
 
 def links(page: Path) -> list[str]:
@@ -67,7 +87,7 @@ def test_units_exist(page: Path) -> None:
 )
 def test_paths_exist(page: Path) -> None:
     """Checks relative paths in backticks, except the generated `build/`."""
-    text = re.sub(r"^ *```.*?^ *```", "", page.read_text(), flags=re.M | re.S)
+    text = without_code_blocks(page)
     named = re.findall(
         r"`((?!build/)[\w.-][\w.*@-]*/(?:[\w./*@-]*(?:/|\.(?:py|md|rules)))?)`", text
     )
@@ -136,13 +156,37 @@ def test_index_lists_every_page_once() -> None:
     assert sorted(listed) == [page for page in PAGES if page.parent != TOP]
 
 
-@pytest.mark.parametrize(("name", "heading"), [("known-issues", "###"), ("upstream-faults", "##")])
-def test_each_known_issue_has_a_symptom_versions_and_a_remedy(name: str, heading: str) -> None:
+@pytest.mark.parametrize(
+    ("name", "heading", "parts"),
+    [
+        ("known-issues", "###", "Symptom( Conditions)? Remedy"),
+        ("upstream-faults", "##", "Symptom Versions Remedy"),
+    ],
+    ids=["known-issues", "upstream-faults"],
+)
+def test_each_known_issue_has_a_symptom_and_a_remedy(name: str, heading: str, parts: str) -> None:
     page = (TOP / f"docs/reference/{name}.md").read_text()
     issues = re.split(rf"^{heading} ", page, flags=re.M)[1:]
     assert issues
     for issue in issues:
-        assert re.findall(r"^- \*\*(\w+):", issue, re.M) == ["Symptom", "Versions", "Remedy"], issue
+        assert re.fullmatch(parts, " ".join(re.findall(r"^- \*\*(\w+):", issue, re.M))), issue
+
+
+@pytest.mark.parametrize("page", pages_except(PAGES, ON_RELEASES), ids=lambda page: page.name)
+def test_only_upgrades_and_formats_name_releases(page: Path) -> None:
+    """Commands' output is exempt: code blocks, and the messages that begin a table's rows."""
+    changelog = (TOP / "packaging/debian/changelog").read_text()
+    releases = "|".join(map(re.escape, re.findall(r"^vastskyd \((.+?)\)", changelog, re.M)))
+    prose = re.sub(r'^\| "[^|]+', "", without_code_blocks(page), flags=re.M)
+    named = re.findall(rf"^.*(?<!SpreadOSD )(?<![\d.])(?:{releases})(?!\.?\d).*", prose, re.M)
+    assert not named, "an earlier release belongs in the changelog, or in an upgrade step"
+
+
+@pytest.mark.parametrize("page", pages_except(GUIDE, ON_PROBLEMS), ids=lambda page: page.name)
+def test_only_troubleshooting_and_monitoring_name_problem_kinds(page: Path) -> None:
+    """A kind that is an ordinary word counts only in backticks."""
+    words = re.findall(r"(?<![\w#-])\w+(?:-\w+)+|(?<=`)\w+(?=`)", page.read_text())
+    assert not set(words) & set(ProblemKind), "the problem's own message and hint must explain it"
 
 
 def test_man_pages_refer_to_each_other() -> None:
