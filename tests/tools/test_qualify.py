@@ -61,7 +61,7 @@ def test_every_run_has_the_job_with_enough_cores(inventory, name, least_cores):
 def test_upgrades_start_from_the_previous_release():
     changelog = (ROOT / "packaging/debian/changelog").read_text()
     versions = sorted(re.findall(r"^vastskyd \((.+?)\)", changelog, re.M), key=release_order)
-    assert [*plan.UPGRADED_RELEASES, __version__] == versions[-2:]
+    assert [plan.RELEASE, __version__] == versions[-2:]
 
 
 def test_each_run_storms_a_pair_in_every_mode_with_new_seeds():

@@ -31,6 +31,7 @@ from tools.qualify.scheduler import Job, run_jobs
 from tools.qualify.shares import SHARES
 from tools.qualify.summary import Status, Summary
 from tools.releases.history import NoHistoryError, source_tree
+from vastskyd.model.protocol.previous_release import RELEASE
 
 RESULTS = Path("build/release")
 CORES = len(os.sched_getaffinity(0))
@@ -110,11 +111,10 @@ def collect_tests() -> plan.Inventory:
 
 
 def changed_since_release() -> dict[Mutant, str]:
-    version = plan.UPGRADED_RELEASES[-1]
     try:
-        return dict(changed_mutants(MUTANTS, source_tree(version), ROOT))
+        return dict(changed_mutants(MUTANTS, source_tree(RELEASE), ROOT))
     except NoHistoryError:
-        print(f"release {version} is not in git history, so all mutants count as changed")
+        print(f"release {RELEASE} is not in git history, so all mutants count as changed")
         return dict.fromkeys(MUTANTS, "unknown changes")
 
 
@@ -130,7 +130,7 @@ def rotating_host_jobs(inventory: plan.Inventory, seed: int) -> list[Job]:
 def print_coverage(inventory: plan.Inventory, seed: int, has_uml: bool) -> None:
     for kernel in (STABLE, BACKPORTS, *[UML] * has_uml):
         print(f"kernel {kernel}: Linux {ensure_image(kernel=kernel).release}")
-    print(f"upgrades from: {', '.join(plan.UPGRADED_RELEASES)}")
+    print(f"upgrades from: {RELEASE}; offline: {', '.join(plan.OFFLINE_RELEASES)}")
     for feature, scenarios in FEATURES.items():
         print(f"feature: {feature}", *scenarios, sep="\n    ")
     print(f"seed {seed} selects share {seed % SHARES} of {SHARES}, with these guest tests:")
@@ -163,7 +163,7 @@ def plan_jobs(seed: int, *, with_coverage: bool) -> tuple[list[Job], list[str]]:
     inventory = {test: needs for test, needs in all_tests.items() if "lab" in needs}
     has_uml = ensure_template(kernel=STABLE).accel != "kvm" and uml_is_usable()
     tests = [*plan.fixed_tests(inventory), *plan.rotating_tests(inventory, seed)]
-    compare = [sys.executable, "-m", "tools.releases", "compare", plan.UPGRADED_RELEASES[-1]]
+    compare = [sys.executable, "-m", "tools.releases", "compare"]
     both_stages = [*plan.PYTEST, "-m", "not lab and not long and not packages"]
     jobs = [
         Job("default", [*both_stages, "-n", "auto", "--dist", "loadfile"], CORES),

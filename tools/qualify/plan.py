@@ -19,7 +19,7 @@ from tools.qualify.scenarios import (
 )
 from tools.qualify.scheduler import Job
 from tools.qualify.shares import SHARED_CLUSTER, file_of, guest_share, uses_shared_cluster
-from tools.releases.history import RELEASES
+from vastskyd.model.protocol.previous_release import RELEASE
 
 Inventory = Mapping[str, Sequence[str]]
 """The markers and fixtures of each test, in the order of collection."""
@@ -27,7 +27,8 @@ Inventory = Mapping[str, Sequence[str]]
 PYTEST = (sys.executable, "-m", "pytest", "-p", "no:cacheprovider")
 CONTRACTS = "tests/contract/"
 UPGRADES = "tests/cluster/releases/"
-UPGRADED_RELEASES = list(RELEASES)[-1:]
+# Every run upgrades these offline too. The others take turns.
+OFFLINE_RELEASES = ("0.2.0", "0.5.0", "0.9.0")
 FAULT_MATRIX = "fault-matrix"
 UML_CORES, QEMU_CORES, HOST_CORES = 0.7, 1.3, 0.7
 """Two cores carry two jobs, of which one may use QEMU. More than that starves the guests."""
@@ -64,7 +65,7 @@ def fixed_tests(inventory: Inventory) -> set[str]:
     scenarios = [MIXED_KERNELS, FULL_HEAD, STOCK_SERVER, RPM, *PLATFORMS, *PROCEDURES]
     scenarios += chain(*FEATURES.values())
     tests = {test for scenario in scenarios for test in select(inventory, scenario)}
-    versions = tuple(f"[{version}]" for version in UPGRADED_RELEASES)
+    versions = tuple(f"{version}]" for version in (*OFFLINE_RELEASES, RELEASE))
     tests |= {test for test in inventory if test.startswith(UPGRADES) and test.endswith(versions)}
     return tests | {test for test in inventory if test.startswith(CONTRACTS)}
 

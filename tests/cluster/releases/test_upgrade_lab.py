@@ -1,13 +1,13 @@
-"""A cluster of each earlier release is upgraded host by host while a program writes."""
+"""A cluster of the previous release is upgraded host by host while a program writes."""
 
 from collections.abc import Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
-from tests.cluster.releases.upgrade_fixtures import LIMIT_S, overwrite, stages, verify
-from tests.samples import require_history
+from tests.cluster.releases.upgrade_fixtures import LIMIT_S, overwrite, verify
+from tests.samples import previous, require_history
 from tools.cluster.cluster import Cluster, Writer, eventually, make_cluster
 from tools.cluster.copies import compare_copies
 from tools.lab.lab import Lab
@@ -38,23 +38,15 @@ def cluster(version: str, debs: tuple[Path, ...], lab_template: None) -> Iterato
         )
 
 
-@pytest.mark.parametrize("version", history.RELEASES)
+@previous
 def test_a_cluster_is_upgraded_host_by_host(
     version: str, cluster: Cluster, debs: tuple[Path, ...]
 ) -> None:
-    steps = stages(version, debs)
     with cluster.new_volume("data", 32, HEAD) as device:
         writer = Writer(cluster[HEAD], device, "upgrade")
-        with nullcontext() if version == "0.2.0" else feature_volumes(cluster):
+        with feature_volumes(cluster):
             writer.begin().goes_on()
-            for replaced, packages in steps.items():
-                upgrade(cluster, replaced, packages, writer)
-        token = "vastskyctl cluster token"
-        if history.RELEASES[version].level < 3:  # their clusters trust storage hosts
-            cluster["store1"].run(token, LIMIT_S)
-            cluster.ctl("cluster set --no-trust-storage-hosts")
-        if "store1" not in cluster.hosts.managers:
-            assert "neither a head" in cluster["store1"].run(token, LIMIT_S, check=False).stderr
+            upgrade(cluster, version, debs, writer)
         # A storage host is lost: its leg is failed, reconnected and resynchronized.
         cluster["store1"].kill()
         writer.goes_on()

@@ -1,14 +1,13 @@
 """Parity, encrypted and shared volumes, a share, backups and an object store outlast an upgrade."""
 
 from collections.abc import Iterator
-from itertools import product
 from pathlib import Path
 
 import pytest
 
 from tests.cluster.apart.object_fixtures import ADDRESS, DISK, JOB_S, MEMORY_MIB, PACKAGES
-from tests.cluster.releases.upgrade_fixtures import overwrite, stages, verify, with_objects
-from tests.samples import require_history, since
+from tests.cluster.releases.upgrade_fixtures import overwrite, verify, with_objects
+from tests.samples import previous, require_history
 from tools.cluster.cluster import Cluster, Writer, eventually, unite
 from tools.cluster.hosts import MANAGER, MIB, Hosts
 from tools.cluster.s3_client import verifying_client
@@ -18,17 +17,11 @@ from tools.lab.lab import Lab
 from tools.releases import history
 from vastskyd.model.api import views
 
-pytestmark = [pytest.mark.lab, since(2)]
+pytestmark = [pytest.mark.lab, previous]
 
 FIRST, LAST = "head2", "head3"
 ORDER = (FIRST, MANAGER, LAST)
 VOLUMES = {"parity": "--layout raid5 --legs 3", "secret": "--encrypt", "vm": "--shared"}
-Steps = list[tuple[tuple[Path, ...], str]]
-
-
-@pytest.fixture
-def steps(version: str, debs: tuple[Path, ...]) -> Steps:
-    return list(product(stages(version, debs).values(), ORDER))
 
 
 @pytest.fixture
@@ -56,7 +49,7 @@ def move(cluster: Cluster, volume: str, head: str) -> None:
     cluster.ctl(f"volume attach {volume} {head}", JOB_S)
 
 
-def test_volumes_and_backups(steps: Steps, cluster: Cluster) -> None:
+def test_volumes_and_backups(debs: tuple[Path, ...], cluster: Cluster) -> None:
     key = cluster.ctl("cluster key create").stdout.encode()
     for name in (FIRST, LAST):
         cluster[name].run("vastskyctl cluster key load", 120, stdin=key)
@@ -70,7 +63,7 @@ def test_volumes_and_backups(steps: Steps, cluster: Cluster) -> None:
     cluster.ctl("backup create secret", JOB_S)
     backups = {cluster.volume("secret").backups[0].last_backup: digests["secret"]}
     writer = Writer(cluster[LAST], "/dev/vastsky/vm", "upgrade").begin()
-    for debs, host in steps:
+    for host in ORDER:
         upgrade(cluster, debs, host)
         writer.goes_on(5, 120)
         verify(cluster[FIRST], digests)
@@ -90,7 +83,7 @@ def test_volumes_and_backups(steps: Steps, cluster: Cluster) -> None:
     verify(cluster[LAST], digests)
 
 
-def test_share_and_object_store(steps: Steps, cluster: Cluster, tmp_path: Path) -> None:
+def test_share_and_object_store(debs: tuple[Path, ...], cluster: Cluster, tmp_path: Path) -> None:
     def is_serving() -> bool:
         return cluster.hosts.look(views.StoreList, "ListStores").stores[0].state == "serving"
 
@@ -105,7 +98,7 @@ def test_share_and_object_store(steps: Steps, cluster: Cluster, tmp_path: Path) 
     writers = share.start_writers(cluster[MANAGER])
     with verifying_client(cluster.lab.segments.reach("A"), *arguments) as client:
         client.check()
-        for debs, host in steps:
+        for host in ORDER:
             upgrade(cluster, debs, host)
             keep_writing(writers)
             with client.paused():  # gateways of both releases then share the index

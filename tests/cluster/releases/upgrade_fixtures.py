@@ -2,21 +2,9 @@
 
 from pathlib import Path
 
-from tests.samples import require_history
 from tools.lab.guest import Guest
-from tools.releases import history
-from vastskyd.model.protocol.levels import OLDEST
 
 LIMIT_S = 300
-
-
-def stages(version: str, debs: tuple[Path, ...]) -> dict[str, tuple[Path, ...]]:
-    """Returns the packages that the upgrade guide installs, by the release that they replace."""
-    if history.RELEASES[version].level >= OLDEST:
-        return {version: debs}
-    through = "0.8.0" if version in ("0.5.0", "0.6.0") else "0.6.0"
-    require_history(through)
-    return {version: history.packages(through), **stages(through, debs)}
 
 
 def with_objects(debs: tuple[Path, ...]) -> tuple[Path, ...]:
