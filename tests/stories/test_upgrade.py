@@ -1,4 +1,4 @@
-"""Units that run with the drop-in of release 0.9.0."""
+"""Units that an earlier release has set up."""
 
 import asyncio
 import re
@@ -61,7 +61,7 @@ async def test_a_new_vastskyd_leaves_a_running_unit_and_its_steps_alone(site):
 async def test_a_volume_with_outdated_steps_is_restarted_once(site):
     site.install("db.service", "[Service]\nExecStart=sleep infinity")
     await site.serve("--unit db.service")
-    site.n1.sh("rm /run/vastsky/served/*/owners.py")
+    site.n1.sh("cd /run/vastsky/served/*; rm level owners.py")
     pids = [site.n1.shown("db.service", "MainPID")]
     for _ in range(2):
         site.world.kill_daemon("n1")

@@ -187,7 +187,7 @@ def test_a_service_changes_to_the_hosts_network_and_back(host):
 def test_steps_of_an_older_release_are_replaced_for_the_hosts_network(host):
     host.do("serve", SERVICE)
     (host.directory / "steps").write_text("older")
-    (host.directory / "owners.py").unlink()
+    (host.directory / "level").write_text("7")
     host.do("serve", ON_HOST)
     assert "HOST_NETWORK_IP" in (host.directory / "steps").read_text()
 
@@ -378,13 +378,6 @@ def test_a_fenced_head_removes_the_address_even_if_a_session_remains(host):
     assert "address" not in host.running
 
 
-def test_an_address_of_an_earlier_release_is_removed(host):
-    host.targets[ID] = ISCSI
-    host.do("stop", ISCSI)
-    assert host.log == ["remove target", "address_stop"]
-    assert host.do("served") == ()
-
-
 @given(st.text(max_size=8), st.sampled_from(["name", "device", "history"]))
 def test_a_value_is_refused_or_stays_one_quoted_word(text, member):
     try:
@@ -451,7 +444,7 @@ def test_clients_are_the_peers_of_listening_ports(tmp_path):
 def test_steps_of_an_older_release_do_not_format_a_protected_volume(host):
     host.do("serve", SERVICE)
     (host.directory / "steps").write_text("# 0.7.0")
-    (host.directory / "owners.py").unlink()
+    (host.directory / "level").write_text("7")
     serving = replace(SERVICE.serving, mount=Mount(create=True, if_blank=True))
     host.do("serve", replace(SERVICE, serving=serving))
     assert "check_blank" in (host.directory / "steps").read_text()
@@ -478,3 +471,17 @@ def test_a_failed_start_says_whether_another_head_could_succeed(tmp_path, is_unu
         host.do("serve", SERVICE)
     assert isinstance(raised.value, CommonFaultError) is is_unusable
     assert host.do("status", ID).stopped is not is_unusable
+
+
+@pytest.mark.parametrize("volume", [SERVICE, ISCSI], ids=["mount", "iscsi"])
+@pytest.mark.parametrize(
+    ("missing", "is_outdated"), [((), False), (("level",), False), (("level", "owners.py"), True)]
+)
+def test_steps_before_the_previous_release_are_reported_as_stopped(
+    host, volume, missing, is_outdated
+):
+    host.do("serve", volume)
+    for name in missing:
+        (host.directory / name).unlink()
+    (served,) = host.do("served")
+    assert served.device == ("" if is_outdated else volume.device)

@@ -1,6 +1,5 @@
 """Runs the network steps of served volumes beside the addresses, routes and limits of a head."""
 
-import asyncio
 import re
 import sys
 
@@ -9,9 +8,8 @@ from msgspec.structs import replace
 
 from tests.transports.served.namespace import namespace
 from tests.transports.served.step_fixtures import NETNS, Head
-from tests.transports.serving_fixtures import ID, ISCSI, ON_HOST, SERVICE, SHARE, Host
+from tests.transports.serving_fixtures import ISCSI, ON_HOST, SERVICE, SHARE
 from vastskyd.transports.served.directory import SettingsDirectory
-from vastskyd.transports.served.target import ServedVolumes
 
 IPV4, IPV6 = "192.0.2.{}/24", "2001:db8::{}/64"
 BOTH_FAMILIES = pytest.mark.parametrize("pattern", [IPV4, IPV6], ids=["ipv4", "ipv6"])
@@ -32,7 +30,7 @@ from vastskyd.transports.served.host_state import address_problem, address_warni
 own = interfaces()
 print(address_problem(ISCSI, own, Path("/proc")), end="")
 """
-WARNING = PROBLEM.replace("print(address_problem", "print(address_warning")
+WARNING = PROBLEM.replace('problem(ISCSI, own, Path("/proc"))', "warning(ISCSI, own)")
 CONNECT = """
 import socket, subprocess, sys
 family = socket.AF_INET6 if ":" in sys.argv[1] else socket.AF_INET
@@ -77,13 +75,6 @@ def start(head, volume, address, stubs=""):
     assert head.step("address_start", stubs) == ""
 
 
-def start_like_0_9_0(head, volume, address):
-    start(head, volume, address)
-    assert head.step("address_stop") == ""
-    (head.directory.path / "announced").write_text("lan\n")
-    add(head, address, "preferred_lft 0" * (":" in address))
-
-
 def source(head, destination):
     return head.sh(f"ip route get {ip_of(destination)}").partition(" src ")[2].split()[0]
 
@@ -114,7 +105,7 @@ def routes(head):
 
 
 @BOTH_FAMILIES
-def test_the_heads_own_clients_connect_from_the_same_address_as_with_0_9_0(head, pattern):
+def test_the_heads_own_clients_connect_from_the_same_address_as_to_a_plain_alias(head, pattern):
     floating = pattern.format(10)
     add(head, pattern.format(1))
     add(head, floating, "preferred_lft 0" * (pattern == IPV6))
@@ -187,11 +178,10 @@ def test_a_network_that_the_main_table_lacks_gets_no_route(head):
 
 @pytest.mark.long
 @BOTH_FAMILIES
-@pytest.mark.parametrize("start_other", [start, start_like_0_9_0])
-def test_a_share_takes_no_floating_address_for_the_heads(head, pattern, start_other):
+def test_a_share_takes_no_floating_address_for_the_heads(head, pattern):
     own = pattern.format(1)
     add(head, own)
-    start_other(head, replace(ON_HOST, volume=OTHER_ID), pattern.format(11))
+    start(head, replace(ON_HOST, volume=OTHER_ID), pattern.format(11))
     if pattern == IPV4:  # a newer IPv6 address comes first anyway
         renew(head, own)
     start(head, SHARE, pattern.format(10))
@@ -210,27 +200,17 @@ def test_a_share_prefers_a_lasting_address_of_the_head(head):
     assert source(head, IPV6.format(10)) == "2001:db8::1"
 
 
-@BOTH_FAMILIES
-def test_an_address_with_the_networks_prefix_length_is_withdrawn(head, pattern):
-    add(head, pattern.format(1))
-    start_like_0_9_0(head, ISCSI, pattern.format(10))
-    assert head.step("address_stop") == ""
-    assert head.sh(f"ip address show to {ip_of(pattern.format(10))}") == ""
-
-
 @pytest.mark.long
 def test_a_floating_address_is_neither_an_address_nor_a_network_of_the_host(head):
     code = """if True:
         from vastskyd.kernel import addresses, networks
-        old = {"192.0.2.11"}
         print(*(each for each in addresses.HostAddresses().all() if each.startswith("192")))
-        print(*networks.networks(old), *networks.linked_networks(old))
+        print(*networks.networks(), *networks.linked_networks())
     """
     add(head, IPV4.format(1))
     add(head, "192.0.2.2/32")
     start(head, ON_HOST, IPV4.format(10))
     assert python(head, code) == "192.0.2.1 192.0.2.2\n192.0.2.0/24 192.0.2.0/24\n"
-    start_like_0_9_0(head, replace(ON_HOST, volume=OTHER_ID), IPV4.format(11))
     head.sh(f"ip address delete {IPV4.format(1)} dev lan")
     assert python(head, code).endswith("\n\n")
 
@@ -251,33 +231,6 @@ def test_a_floating_address_that_has_become_a_source_is_added_again(head):
     assert head.step("address_stop") == head.step("address_start") == ""
     assert source(head, "198.51.100.1") == source(head, "192.0.2.2") == "192.0.2.1"
     assert python(head, PROBLEM) == ""
-
-
-@pytest.mark.long
-def test_a_promoted_address_of_0_9_0_is_only_reported(head):
-    add(head, IPV4.format(1))
-    start_like_0_9_0(head, ISCSI, IPV4.format(10))
-    renew(head, IPV4.format(1))
-    assert python(head, PROBLEM) == "", "a restart would reset its clients after each renewal"
-    assert python(head, WARNING) == "the head's own connections originate from 192.0.2.10"
-
-
-def test_floating_addresses_of_0_9_0_do_not_displace_each_other(head):
-    for number in (10, 11):
-        add(head, IPV4.format(number))
-    assert python(head, PROBLEM, "192.0.2.10", "192.0.2.11") == ""
-
-
-def test_the_networks_are_listed_without_the_announced_addresses(tmp_path, monkeypatch):
-    from_target = "vastskyd.transports.served.target"
-    for name in ("networks", "linked_networks"):
-        monkeypatch.setattr(f"{from_target}.{name}", tuple)
-    host = Host(tmp_path)
-    host.do("serve", ISCSI)
-    target = ServedVolumes(host, host, host.root, interfaces=lambda: host.addresses)
-    asyncio.run(target.status(ID))
-    assert asyncio.run(target.networks()) == ("192.0.2.10",)
-    assert asyncio.run(target.linked_networks()) == ("192.0.2.10",)
 
 
 @pytest.mark.parametrize(

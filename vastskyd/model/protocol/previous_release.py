@@ -8,8 +8,8 @@ from typing import Final
 RELEASE: Final = "0.10.0"
 
 NEW: Final[frozenset[str]] = frozenset()
-"""The requests ("Type") and fields ("Type.field") that it lacks, including the fields of records
-inside requests. They are refused until all hosts are upgraded (`manager/state/upgrade.py`)."""
+"""The requests ("Type"), fields ("Type.field") and enum members ("Type.value") that it lacks, at
+any depth of a request. They are refused until all hosts are upgraded: manager/state/upgrade.py."""
 
 CAPABILITY_NAMES: Final = (
     "salvage", "blank_check", "unencrypted_transports", "host_network", "mount_points",
@@ -19,6 +19,9 @@ CAPABILITY_NAMES: Final = (
 
 JOIN_WITHOUT_LEVEL: Final = {"level": 0}
 """Its managers reject `Join.level`, so a joining host repeats its request with this change."""
+
+STEPS_MARKER: Final = "owners.py"
+"""It writes no level beside the steps of a served volume, but is the first to write this file."""
 
 
 def has_other_digest(digest: str) -> bool:

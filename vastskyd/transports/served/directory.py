@@ -9,6 +9,8 @@ from pathlib import Path
 import msgspec
 
 from vastskyd.model.errors import DeviceError
+from vastskyd.model.protocol import previous_release
+from vastskyd.model.protocol.levels import LEVEL, OLDEST
 from vastskyd.ports.volume_target import ServedVolume
 
 ROOT = Path("/run/vastsky/served")
@@ -48,6 +50,7 @@ class SettingsDirectory:
             if not self.has("steps"):
                 program = resources.files(__package__).joinpath("owners.py")
                 self._replace("owners.py", program.read_bytes())
+                self._replace("level", str(LEVEL).encode())
                 self._replace("steps", steps_script())
             for name, text in files.items():
                 if name.startswith("etc/"):
@@ -60,12 +63,6 @@ class SettingsDirectory:
                 # Unit files know only the volume's id. A new path gets a new directory.
                 self._link("mount", applied.volume.mount_point)
             self._replace("applied.json", msgspec.json.encode(applied))
-        except OSError as error:
-            raise DeviceError(f"cannot write to {self.path}: {error.strerror}") from error
-
-    def save_file(self, name: str, text: str) -> None:
-        try:
-            self._replace(name, text.encode())
         except OSError as error:
             raise DeviceError(f"cannot write to {self.path}: {error.strerror}") from error
 
@@ -92,8 +89,12 @@ class SettingsDirectory:
         return (self.path / marker).exists()
 
     def has_outdated_steps(self) -> bool:
-        """Returns whether the steps predate the previous release. Such a volume is restarted."""
-        return self.has("steps") and not self.has("owners.py")
+        """Returns whether a release before the previous one wrote the steps. They last until the
+        volume stops, so they can outlive several upgrades."""
+        try:
+            return int((self.path / "level").read_bytes()) < OLDEST
+        except FileNotFoundError:
+            return self.has("steps") and not self.has(previous_release.STEPS_MARKER)
 
     def announced_link(self) -> str:
         """Returns the interface with the floating address, or "" if that is withdrawn or fenced."""

@@ -36,11 +36,9 @@ def address_problem(volume: ServedVolume, own: Sequence[Interface], proc: Path) 
 
 
 def _local_address_problem(address: Interface, own: Sequence[Interface], proc: Path) -> str:
-    """The steps of 0.9.0 add the network's prefix length again, so with them a restart would reset
-    the clients after each loss of the carrier."""
     if all(each.ip != address.ip for each in own):
         return f"another program has removed the address {address}"
-    return "" if address in own else _source_problem(address, own, proc)
+    return _source_problem(address, own, proc)
 
 
 def route_problem(volume: ServedVolume, own: Sequence[Interface], source: str) -> str:
@@ -53,19 +51,18 @@ def route_problem(volume: ServedVolume, own: Sequence[Interface], source: str) -
     return ""
 
 
-def address_warning(volume: ServedVolume, own: Sequence[Interface], proc: Path) -> str:
+def address_warning(volume: ServedVolume, own: Sequence[Interface]) -> str:
     """Describes a fault of an announced address that a restart would not repair."""
     address = ip_interface(volume.serving.address)
     if all(each.network != address.network or each.ip == address.ip for each in own):
         return f"the head has lost its own address in {address.network}"
-    return _source_problem(address, own, proc) if address in own else ""
+    return ""
 
 
 def _source_problem(address: Interface, own: Sequence[Interface], proc: Path) -> str:
     """An IPv4 address comes first once the host's own has been removed and added again. Linux then
     chooses it for routes that name no source and no gateway in the host's network
-    (inet_select_addr), and for all routes if it has the network's prefix length. A restart of the
-    address puts it last again."""
+    (inet_select_addr). A restart of the address puts it last again."""
     rivals = [each.ip for each in own if each.ip == address.ip or each.network == address.network]
     is_first = address.version == 4 and rivals[0] == address.ip != rivals[-1]
     if is_first and _is_source(str(address.ip), proc):

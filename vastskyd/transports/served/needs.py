@@ -101,10 +101,10 @@ def _of_unit(
     for name in users.intersection(unit.users()):
         yield Unmet(need=need, lacks=Need(kind=NeedKind.USER, name=name))
     for name in sorted(groups.intersection(unit.groups())):
-        yield Unmet(need=need, state=f"no group {name}", group=name)
+        yield Unmet(need=need, group=name)
     for path in unit.files(files.root):
         if path not in unit.programs() and files.lacks(Path(path)):
-            yield Unmet(need=need, state=f"no {path}", file=path)
+            yield Unmet(need=need, file=path)
 
 
 def _missing_files(needs: Sequence[Need], files: _HostFiles) -> set[Need]:

@@ -205,7 +205,7 @@ class ServedVolumes:
         with suppress(OSError):  # the next poll tries again
             if is_announced and not self._carrier_problem(volume):
                 own = self.interfaces()
-                return host_state.address_warning(volume, own, self.proc)
+                return host_state.address_warning(volume, own)
         return ""
 
     async def _restore_leases(self, volume: ServedVolume) -> None:

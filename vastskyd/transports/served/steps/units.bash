@@ -8,6 +8,10 @@ bind_units() {
         [[ " $UNITS " != *" ${unit%.d/*} "* ]] || continue
         remove_drop_in "$path"
     done
+    # 0.10.0 has added these to the drop-ins of a volume that 0.9.0 had set up.
+    for path in /run/systemd/system/*.d/"51-vastsky-$ID.conf"; do
+        remove_drop_in "$path"
+    done
     for unit in $UNITS; do
         path=/run/systemd/system/$unit.d/$DROP_IN
         text=$(drop_in "$unit" "$previous")
