@@ -18,8 +18,7 @@ export const groupNote = ({ follows, followers }) => follows
     ? note(" ", format(_("follows $0"), follows))
     : followers?.length > 0 && note(" ", _("main volume"));
 
-/** Older releases do not report followers. */
-export const followButton = volume => volume.followers && button(_("Follow"), () => setFollow(volume), {
+export const followButton = volume => button(_("Follow"), () => setFollow(volume), {
     blocker: volume.followers.length > 0 && _("A main volume cannot follow another volume"),
     needs: volumeRequest(volume, "SetFollow", "s", [""]),
 });

@@ -71,7 +71,7 @@ export const redundancyText = volume => volume.parity_legs
     ? format(_("$0 legs ($1)"), geometry(volume), volume.layout)
     : format(ngettext("$0 copy", "$0 copies", volume.copies), number(volume.copies));
 
-/** Takes a volume, a placement or the cluster's status. Older managers do not report the number. */
+/** Takes a volume, a placement or the cluster's status. Returns "" if the number does not apply. */
 export function toleranceText({ tolerated_failures: hosts }) {
     if (hosts === undefined)
         return "";

@@ -23,9 +23,9 @@ export function onAnyHead(volume, excluded, request) {
     return { blocker: heads.length === 0 && _("No other host with the head role is online."), needs: heads.map(request) };
 }
 
-/** Absent if the manager runs an older release, and for served volumes, which cannot be shared. */
+/** Absent for served volumes, which cannot be shared. */
 export function sharingCard(volume) {
-    if (volume.shared === undefined || volume.service)
+    if (volume.service)
         return null;
     const isUsed = volume.users.length > 0;
     const buttons = isUsed

@@ -124,15 +124,12 @@ const policyLine = ({ setting, policy, error }) => h("div", { key: setting },
 function spaceProperties(volume) {
     const { data_bytes, snapshot_bytes } = statisticsOf(volume).sample ?? {};
     const allocated = volume.segments.reduce((sum, segment) => sum + segment.length_bytes, 0);
-    // Older managers do not report the raw size.
-    const raw = volume.raw_bytes ||
-        volume.segments.reduce((sum, segment) => sum + segment.length_bytes * segment.legs.length, 0);
     const hasReserve = volume.thin || volume.snapshots.length > 0 || volume.space_bytes > 0;
     const measured = bytes => bytes !== undefined ? size(bytes) : note(volume.device ? _("Unknown") : _("Unknown while detached"));
     const below = text => h("div", { class: "note" }, text);
     return [
         [_("Size"), size(volume.size_bytes), volume.thin && below(_("Thin provisioned"))],
-        [_("Allocated"), allocated > 0 && format(_("$0 usable, $1 raw"), size(allocated), size(raw)),
+        [_("Allocated"), allocated > 0 && format(_("$0 usable, $1 raw"), size(allocated), size(volume.raw_bytes)),
             hasReserve && below(_("Includes a reserve for new writes"))],
         [_("Reclaimable"), volume.reclaimable_bytes > 0 && size(volume.reclaimable_bytes)],
         [_("Encryption"), volume.key_id && format(_("LUKS2, key $0"), volume.key_id)],

@@ -17,8 +17,8 @@ import pytest
 from tests.fakes.etcd import one_member
 from tests.model.join_fixtures import TEXT as JOIN_FILE
 from tests.model.metadata_fixtures import parity_slot
-from tests.peers.level_fixtures import RETIRED_FLAGS, name_in
-from tests.samples import SAMPLES, lost, require_history, sample, since, stored_in, whole
+from tests.peers.level_fixtures import name_in
+from tests.samples import SAMPLES, lost, previous, require_history, sample, since, stored_in, whole
 from tools.releases.history import RELEASES, run_python
 from tools.releases.samples import cluster, devices, interfaces, level_4, level_7, level_8, streams
 from tools.releases.samples.protocol import kinds
@@ -30,24 +30,27 @@ from vastskyd.kernel.clock import SystemClock
 from vastskyd.kernel.devicemapper import mirrors
 from vastskyd.manager.commands.dispatch import _digest
 from vastskyd.manager.state.access import unseal
-from vastskyd.manager.state.cluster_state import ClusterState, load
+from vastskyd.manager.state.cluster_state import ClusterState, Transaction, load
 from vastskyd.manager.state.groups.members import members_of
 from vastskyd.model.api.requests import AttachVolume, CreateVolume
 from vastskyd.model.cluster.maintenance import MAINTENANCE_MAX_S
+from vastskyd.model.cluster.manager_records import MinimumLevel
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.ids import DiskId, NodeId
 from vastskyd.model.join_file import account_of, secret_of
 from vastskyd.model.ondisk.disk_metadata_codec import decode, encode
 from vastskyd.model.ondisk.disk_metadata_slots import Current, choose
-from vastskyd.model.protocol.levels import OLDEST, adapt_request
+from vastskyd.model.protocol.levels import LEVEL
 from vastskyd.model.protocol.peer_requests import ANSWERS, BY_METHOD, ApplyDesiredState
-from vastskyd.model.state.capabilities import REPORTED_NAMES
+from vastskyd.model.protocol.previous_release import CAPABILITY_NAMES, RELEASE, has_other_digest
 from vastskyd.model.state.desired_state import DiskSpec, NodeDesiredState, StorageDesiredState
 from vastskyd.model.state.reported_state import NodeReportedState
 from vastskyd.node import backup, bootstrap
 from vastskyd.peers.ca import NodeKey, check_issued, parse_certificate
+from vastskyd.peers.framing import FrameDecoder
 from vastskyd.peers.join_token import parse_token
+from vastskyd.peers.messages import encode_request
 from vastskyd.store import identity_file
 from vastskyd.store.database_file import RESTORED
 from vastskyd.store.etcd.gateway import encoded
@@ -57,7 +60,7 @@ from vastskyd.stream.format import StreamReader, StreamWriter
 
 SHIPPED = ET.parse(Path(__file__).parents[1] / "packaging/org.vastsky.Vastsky1.xml").getroot()
 # The kinds of records that release 0.2.0 lacks, with the level that introduced each.
-ADDED_KINDS = {"authority": 1, "backup_targets": 2, "backup_tasks": 2}
+ADDED_KINDS = {"authority": 1, "backup_targets": 2, "backup_tasks": 2, "minimum_level": 9}
 # The names of modules and records in release 0.2.0, by those in 0.3.0.
 FORMER_IMPORTS = {
     "model.disk_metadata_codec": "ondisk.codec",
@@ -67,10 +70,11 @@ FORMER_IMPORTS = {
     "manager.commands.dispatch": "roles.acts",
     "peers.messages": "wire.messages",
 }
+# What programs can do without. Recording a release empties this.
+WITHDRAWN = {"enumerations.ProblemKind: takeover-unsupported"}  # it needs a host before 0.10.0
 
 all_releases = pytest.mark.parametrize("version", RELEASES)
 since_0_3 = since(1)
-peer_releases = since(OLDEST)
 
 
 @pytest.fixture
@@ -271,14 +275,13 @@ def test_a_join_token(state: Path) -> None:
     assert (token.manager, token.port, token.roles) == ("n1", 8884, (Role.STORAGE,))
 
 
-@peer_releases
+@previous
 def test_peer_messages(version: str) -> None:
-    retired = {f".report.{flag}" for flag in RETIRED_FLAGS}
     for method, pair in sample(version, "messages").items():
         request = BY_METHOD[method]
         for kind, content in zip((request, ANSWERS[request]), map(unpack, pair), strict=True):
             now = whole(msgspec.msgpack.decode(content, type=kind))
-            assert set(lost(msgspec.msgpack.decode(content), now)) <= retired, method
+            assert list(lost(msgspec.msgpack.decode(content), now)) == [], method
 
 
 @since_0_3
@@ -364,15 +367,11 @@ def withdrawn(old: Any, new: Any, where: str) -> Iterator[str]:
         yield f"{where}: {old!r} is now {new!r}"
 
 
-@pytest.mark.parametrize(
-    ("version", "name"), [(each, name) for each in RELEASES for name in sample(each, "offered")]
-)
-def test_interface(version: str, name: str, offered: dict[str, Any]) -> None:
-    released = sample(version, "offered")[name]
+@pytest.mark.parametrize("name", sample(RELEASE, "offered"))
+def test_interface(name: str, offered: dict[str, Any]) -> None:
+    released = sample(RELEASE, "offered")[name]
     assert released
-    if name == "commands":  # the sample of 0.2.0 also has the internal names of arguments
-        released = {key: [w for w in words if w[0] == "-"] for key, words in released.items()}
-    assert list(withdrawn(released, offered[name], name)) == []
+    assert set(withdrawn(released, offered[name], name)) <= WITHDRAWN
 
 
 def _words(kind: str) -> set[str]:
@@ -382,11 +381,8 @@ def _words(kind: str) -> set[str]:
 
 @pytest.mark.parametrize(
     "interface",
-    [
-        pytest.param(each, id=f"{version}-{each.get('name')}")
-        for version in RELEASES
-        for each in ET.parse(SAMPLES / version / "dbus.xml").getroot()
-    ],
+    list(ET.parse(SAMPLES / RELEASE / "dbus.xml").getroot()),
+    ids=lambda each: each.get("name"),
 )
 def test_dbus(interface: ET.Element) -> None:
     now = SHIPPED.find(f"interface[@name='{interface.get('name')}']")
@@ -410,7 +406,6 @@ def released_program(version: str, program: str, content: bytes) -> Any:
     require_history(version)
     if RELEASES[version].level < 2:
         program = re.sub(r"\bmodel\.(api|ondisk|protocol|state)\.", "model.", program)
-        program = program.replace("stream.format", "cli.volume_stream")
     if version == "0.2.0":
         for current, former in FORMER_IMPORTS.items():
             program = program.replace(current, former)
@@ -429,7 +424,7 @@ def test_the_release_leaves_a_disk_with_parity_alone(version: str) -> None:
     assert "Newer" in released_program(version, program, parity_slot())
 
 
-@all_releases
+@previous
 def test_the_release_reads_todays_disks(version: str, state: Path) -> None:
     disks = [decode(path.read_bytes()) for path in sorted((state / "disks").iterdir())]
     description, generation = max(disks, key=lambda each: len(each[0].extents))
@@ -441,9 +436,9 @@ def test_the_release_reads_todays_disks(version: str, state: Path) -> None:
     assert list(lost(read, [whole(description), generation + 1])) == []
 
 
-@all_releases
-def test_a_request_is_the_same_after_an_upgrade(version: str) -> None:
-    """The manager remembers the digest of a request beside its idempotency key."""
+@previous
+def test_its_digests_of_requests_are_recognized(version: str) -> None:
+    """A retry must not conflict with the idempotency key that its leader has stored."""
     program = """if True:
         import json
         from vastskyd.model.api.requests import AttachVolume, CreateVolume
@@ -451,10 +446,11 @@ def test_a_request_is_the_same_after_an_upgrade(version: str) -> None:
         asked = CreateVolume(name="v", size_bytes=8), AttachVolume(volume="v", head="n1")
         print(json.dumps([_digest(request) for request in asked]))"""
     asked = CreateVolume(name="v", size_bytes=8), AttachVolume(volume="v", head=NodeId("n1"))
-    assert released_program(version, program, b"") == [_digest(request) for request in asked]
+    assert all(map(has_other_digest, released_program(version, program, b"")))
+    assert not any(has_other_digest(_digest(request)) for request in asked)
 
 
-@since_0_3
+@previous
 def test_release_reads_a_stream_with_a_sector_size(version: str) -> None:
     program = """if True:
         import json, sys
@@ -495,13 +491,13 @@ def test_defaults_never_change(version: str) -> None:
                 assert list(lost(before, whole(field.default))) == [], f"{kind} {field.name}"
 
 
-@peer_releases
+@previous
 def test_the_release_reads_todays_desired_state(version: str) -> None:
     """Some members have other names in today's code than on the wire."""
     disk = DiskSpec(id=DiskId("d"), path="/dev/sdb", serial="s", enrol=True, automatic=True)
     desired = NodeDesiredState(revision=7, storage=StorageDesiredState(disks=(disk,)))
     request = ApplyDesiredState(desired=desired)
-    sent = msgspec.msgpack.encode(adapt_request(request, RELEASES[version].level))
+    sent = msgspec.msgpack.encode(request)
     program = """if True:
         import json, sys, msgspec
         from vastskyd.model.protocol.peer_requests import ApplyDesiredState
@@ -524,7 +520,7 @@ def captured(version: str) -> cluster.Capture:
     return capture(RELEASES[version].level)
 
 
-@peer_releases
+@previous
 def test_a_manager_of_the_release_reads_todays_records(
     version: str, captured: cluster.Capture, tmp_path: Path
 ) -> None:
@@ -544,47 +540,34 @@ def test_a_manager_of_the_release_reads_todays_records(
         kind: {key: msgspec.msgpack.decode(content) for key, content in entries.items()}
         for kind, entries in database(state / "manager.db").items()
     }
-    for job in written["jobs"].values():
-        assert job.pop("waiting") is None  # it is derived for answers, and never stored
-    for volume in written["volumes"].values():
-        if volume.get("restoring"):
-            volume.pop("origin", None)  # only a database rebuild needs it to recognize a restore
-        if volume.get("attachment"):
-            volume["attachment"].pop("origin", None)  # it only guides the choice of heads
-            volume["attachment"].pop("history", None)  # an older manager tries no further head
-    for event in written["events"].values():
-        # An older manager does not show these, and never rewrites an event.
-        del event["user"], event["cause"]
-    read = released_program(version, program, cluster_backup(state))
-    # A manager that lacks a disk's class or flush latency takes it from the disk's metadata again.
-    dropped = lost([written, written], read)
-    # Without these, the next backup reads all data, and records them again.
-    of_backups = r"\.backup(s\W|_tasks).*\.(legs|full|full_s|names|size_bytes|note)$"
-    dropped = [each for each in dropped if not re.search(of_backups, each)]
-    # An older manager does not check whether another cluster has a volume of that name.
-    dropped = [each for each in dropped if not each.endswith(".work.name")]
-    # Only the warning at a disk's enrolment uses this, from the host's report.
-    dropped = [each for each in dropped if not each.endswith(".smart.last.long_retries")]
-    # It compares no ages. The next newer manager takes them from the disks, and starts a new term.
-    of_ages = r"\.(disks\.\w+\.generation|generation\.manager\.terms)$"
-    dropped = [each for each in dropped if not re.search(of_ages, each)]
-    # Without these, only the wall clock ends a maintenance, and a partial scrub is overdue later.
-    dropped = [each for each in dropped if not each.endswith((".for_s", ".scrub_covered_s"))]
-    assert [
-        each for each in dropped if not re.search(r"\.disks\.\w+\.(disk_class|flush)$", each)
-    ] == []
+    dropped = lost([written, written], released_program(version, program, cluster_backup(state)))
+    # The next leader of this release stores a node's level again when the node connects.
+    assert [each for each in dropped if not re.search(r"\.nodes\.\w+\.level$", each)] == []
 
 
-@peer_releases
+@previous
+def test_the_release_refuses_a_database_that_needs_this_one(version: str) -> None:
+    program = """if True:
+        import json, sys
+        from vastskyd.manager.state.cluster_state import DamagedError, load
+        try:
+            load({sys.stdin.read(): {}})
+        except DamagedError as error:
+            print(json.dumps(error.message))"""
+    (records := Transaction(ClusterState())).put(MinimumLevel(level=LEVEL))
+    ((kind, _, _),) = records.puts()
+    assert "unknown kind" in released_program(version, program, kind.encode())
+
+
+@previous
 def test_the_release_reads_todays_messages(version: str, captured: cluster.Capture) -> None:
-    level, messages, sent = RELEASES[version].level, {}, {}
+    messages, sent, frames = {}, {}, FrameDecoder(1 << 24)
     for method, (asked, answered) in captured.messages.items():
-        if method == "set_checklist" and level < 7:
-            continue  # only a head that reports its readiness gets it
         request = msgspec.msgpack.decode(asked, type=BY_METHOD[method])
         answer = msgspec.msgpack.decode(answered, type=ANSWERS[type(request)])
         messages[method] = whole((request, answer))
-        sent[method] = adapt_request(request, level), answer
+        frames.feed(encode_request(1, request, frames.limit_bytes))
+        sent[method] = msgspec.msgpack.decode(frames.next())[-1][0], answer
     program = """if True:
         import json, sys, msgspec
         from vastskyd.model.protocol.peer_requests import ANSWERS, BY_METHOD
@@ -598,7 +581,7 @@ def test_the_release_reads_todays_messages(version: str, captured: cluster.Captu
     assert list(lost(read, messages)) == []
 
 
-@peer_releases
+@previous
 def test_a_manager_of_the_release_finds_its_capabilities_in_todays_report(version: str) -> None:
     program = """if True:
         import json, sys, msgspec
@@ -606,6 +589,6 @@ def test_a_manager_of_the_release_finds_its_capabilities_in_todays_report(versio
         report = msgspec.json.decode(sys.stdin.buffer.read(), type=NodeReportedState)
         print(json.dumps([each.name for each in missing_from(report)]))"""
     report = NodeReportedState(
-        boot_id="b", life="l", sequence=1, revision=1, capabilities=REPORTED_NAMES
+        boot_id="b", life="l", sequence=1, revision=1, capabilities=CAPABILITY_NAMES
     )
     assert released_program(version, program, msgspec.json.encode(report)) == []

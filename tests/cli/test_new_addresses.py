@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from tests.cli.conftest import Run
 from tests.dbus.fake_cluster import SERVED, FakeCluster
 from vastskyd.model.api import requests
-from vastskyd.model.errors import AddressInUseError, InvalidError
+from vastskyd.model.errors import AddressInUseError
 
 SERVE = ("volume", "serve", "data", "--address", "192.0.2.10/24")
 IN_USE = "192.0.2.10 is in use"
@@ -50,9 +50,3 @@ def test_a_script_succeeds_with_a_warning(run: Run, cluster: FakeCluster, monkey
     done = run(*SERVE, "--json")
     assert (done.exit_code, done.stderr, checks) == (0, "", [False])
     assert json.loads(done.stdout)["warnings"] == [IN_USE]
-
-
-@pytest.mark.usefixtures("terminal")
-def test_an_older_vastskyd_needs_no_check(run: Run, cluster: FakeCluster, monkeypatch) -> None:
-    checks = refusing(cluster, monkeypatch, InvalidError("Serve has no option 'check_address'"))
-    assert (run(*SERVE).exit_code, checks) == (0, [True, False])

@@ -10,7 +10,7 @@ from tests.cockpit.scripted_cluster import ScriptedCluster
 from tests.dbus.fake_backups import FIRST, UNREADABLE
 from vastskyd.model.api import requests, views
 from vastskyd.model.backup_access import BackupCredentials
-from vastskyd.model.errors import InvalidError, NoSpaceError, UnreachableError
+from vastskyd.model.errors import NoSpaceError, UnreachableError
 from vastskyd.simulator.live.host import SimulatedHost
 
 pytestmark = pytest.mark.long
@@ -150,12 +150,6 @@ def test_the_target_is_read_on_request_and_in_steps(show: Show) -> None:
     cluster.refusals["nas"] = UnreachableError("the NAS does not answer")
     page.click("Reload backups")
     page.shows("The backups could not be read", "NAS does not answer", "Backup target nas")
-
-
-def test_an_older_manager_is_not_reported_as_a_failure(show: Show) -> None:
-    cluster = ScriptedCluster()
-    cluster.fault = InvalidError("unknown request 'list_shares'")
-    show(cluster).go("shares").shows("Not available in this release")
 
 
 def test_standby_volume_and_bulk_schedule(host: SimulatedHost, show: Show) -> None:

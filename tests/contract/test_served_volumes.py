@@ -163,21 +163,6 @@ async def test_disconnecting_does_not_wait_for_held_writes(
         assert isinstance(result, OSError)
 
 
-async def test_a_target_of_release_0_3_is_replaced(world: LabWorld, served: ServedVolume) -> None:
-    target, lio = world.kernel.volume_target, "/sys/kernel/config/target"
-    await target.serve(served)
-    await aside(
-        f"cd {lio}/iscsi/{TARGET}/tpgt_1 && rm acls/*/lun_0/unit lun/lun_0/device"
-        f" && rmdir {lio}/core/fileio_8885/volume-{VOLUME}"
-        f" && ln -s {lio}/core/iblock_8885/volume-{VOLUME} lun/lun_0/device"
-    )
-    (old,) = await target.served()
-    assert old != served
-    await target.stop(old)
-    await target.serve(served)
-    assert await target.served() == (served,)
-
-
 @pytest.mark.parametrize("floating_first", [True, False])
 async def test_volumes_with_and_without_an_address_share_the_port(
     world: LabWorld, served: ServedVolume, floating_first: bool

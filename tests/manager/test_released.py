@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from tests.samples import lost, sample, since, stored_in, whole
+from tests.samples import lost, previous, sample, since, stored_in, whole
 from tools.releases.history import RELEASES
 from tools.releases.samples.pair import open_files
 from tools.releases.samples.text import unpack, unpack_directory
@@ -23,6 +23,7 @@ from vastskyd.model.ondisk.disk_metadata import DiskDescription
 from vastskyd.model.ondisk.disk_metadata_codec import decode
 from vastskyd.model.ondisk.disk_metadata_slots import choose
 from vastskyd.model.protocol.peer_requests import ANSWERS, BY_METHOD
+from vastskyd.model.protocol.previous_release import RELEASE
 from vastskyd.model.units import MIB
 
 METHODS = {"lost_block": "find_bad_sectors", "split_brain": "compare_history"}
@@ -54,7 +55,8 @@ def test_stored_state_opens_without_loss(version: str, fault: str) -> None:
     assert list(lost(cluster["identities"], whole(identities))) == []
 
 
-@all_faults
+@previous
+@pytest.mark.parametrize("fault", sample(RELEASE, "faults"))
 def test_messages_decode_without_loss(version: str, fault: str) -> None:
     messages = unpacked(sample(version, "faults")[fault]["messages"])
     assert METHODS.get(fault, "apply_document") in {method for method, _, _ in messages}

@@ -7,7 +7,7 @@ from botocore.exceptions import ClientError
 
 from tests.objects.program.process import run
 from tests.objects.s3.gateway import Gateway
-from tests.samples import lost, require_history, sample, since
+from tests.samples import lost, previous, require_history, sample, since
 from tools.releases.history import RELEASES, run_python
 from tools.releases.samples import object_store
 from tools.releases.samples.text import unpack, unpack_directory
@@ -49,7 +49,7 @@ def test_store_of_the_release(version, index_url, tmp_path, request):
 
 
 @pytest.mark.long
-@since(2)
+@previous
 def test_program_keeps_its_options(version):
     require_history(version)
     released = run_python(version, "-m", "vastskyd.objects.program", "--help").decode()

@@ -30,11 +30,6 @@ FORMER_NAMES = {
     "SegmentInventory": "SegmentSighting",
     "StackInventory": "StackSighting",
 }
-# Only managers before 0.5.0 needed these members of a report, which is never stored.
-RETIRED_FLAGS = {
-    "targets", "layouts", "pools", "thin_clones", "disk_classes", "unzeroed_pools", "guest_disks",
-    "mounts", "knows_backups", "shared_volumes", "write_back",
-}  # fmt: skip
 
 
 def name_in(version: str, kind: type[Record]) -> str:

@@ -26,9 +26,11 @@ from vastskyd.model.errors import (
     DamagedError,
     DeniedError,
     FailedError,
+    InvalidError,
     UnreachableError,
 )
-from vastskyd.model.protocol.peer_requests import BY_METHOD, Joined, Ping
+from vastskyd.model.protocol.levels import LEVEL
+from vastskyd.model.protocol.peer_requests import BY_METHOD, Join, Joined, Ping
 from vastskyd.peers.ca import CertificateAuthority, NodeKey
 from vastskyd.peers.join_client import Applicant, join
 from vastskyd.peers.join_token import JoinToken, parse_token
@@ -238,3 +240,18 @@ async def test_a_host_without_tls_gets_nothing(lab: Lab) -> None:
     raw.send([0, 1, "fetch_ca", [{}]])
     assert await raw.is_cut()
     await raw.close()
+
+
+async def test_a_host_sends_its_level_unless_the_manager_rejects_it(lab: Lab) -> None:
+    levels = []
+
+    async def previous_release(request: Join, address: str) -> Joined:
+        levels.append(request.level)
+        if request.level:
+            raise InvalidError("join: Object contains unknown field `level`")
+        return await registrar.on_join(request, address)
+
+    registrar = Registrar(lab.ca)
+    manager = await lab.node(M1, on_join=previous_release)
+    assert (await enter(token_for(lab, manager), applicant(), NodeKey.create())).node == S1
+    assert levels == [LEVEL, 0]

@@ -1,6 +1,5 @@
 from io import BytesIO
 
-import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -109,10 +108,3 @@ def test_token_expires_and_hides_its_secret() -> None:
     assert not TOKEN.is_expired(999.9)
     assert TOKEN.is_expired(1000.0)
     assert "s3cret" not in repr(TOKEN) + str(TOKEN) + f"{TOKEN}"
-
-
-def test_older_hosts_ignore_the_other_managers() -> None:
-    fields = [(each.name, each.type) for each in msgspec.structs.fields(JoinToken)[:8]]
-    older = msgspec.defstruct("Older", fields, array_like=True)
-    token = msgspec.structs.replace(TOKEN, others=(("m2", ("192.0.2.2",), 8884),))
-    assert msgspec.msgpack.decode(msgspec.msgpack.encode(token), type=older).roles == TOKEN.roles

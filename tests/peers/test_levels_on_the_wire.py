@@ -7,14 +7,17 @@ import pytest
 from tests.peers.lab import BOUND_S, CLUSTER, HOST, M1, S1, S2, Lab, until
 from tests.samples import require_history, since
 from tools.releases.history import RELEASES, run_python
-from vastskyd.model.api.requests import Done
+from vastskyd import __version__
+from vastskyd.model.api.requests import Done, ListVolumes
 from vastskyd.model.errors import (
     BusyError,
+    ConflictError,
     DeniedError,
     RefusedError,
     UnreachableError,
 )
 from vastskyd.model.ids import ExtentId
+from vastskyd.model.protocol import previous_release
 from vastskyd.model.protocol.levels import OLDEST
 from vastskyd.model.protocol.peer_requests import EndPaths, Ping
 from vastskyd.model.record import Record
@@ -93,20 +96,25 @@ async def test_errors_keep_their_meaning(lab: Lab) -> None:
 
 @pytest.mark.parametrize("level", range(OLDEST))
 @pytest.mark.parametrize(("message", "older"), [("Hello", S1), ("Welcome", M1)])
-async def test_a_release_before_0_7_is_refused_but_not_taken_for_dead(
+async def test_an_older_release_is_refused_but_not_taken_for_dead(
     lab: Lab, monkeypatch: pytest.MonkeyPatch, message: str, older: str, level: int
 ) -> None:
     kind = getattr(hello, message)
     monkeypatch.setattr(hello, message, lambda **members: kind(**members | {"level": level}))
     manager, storage = await lab.node(M1), await lab.node(S1)
     address = M1, (HOST,), manager.hub.port
-    with pytest.raises(DeniedError, match=f"node {older} runs a vastskyd older than 0.7.0"):
+    both = f"{older} runs vastskyd {[*RELEASES][level]}, which cannot work beside {__version__}"
+    with pytest.raises(DeniedError, match=both):
         await storage.hub.reach(*address, ASKED, BOUND_S)
     storage.hub.keep(*address)
     await until(lambda: storage.hub.refusal(M1))
-    assert f"upgrade {older};" in storage.hub.refusal(M1).hint
+    assert f"upgrade {older} offline" in storage.hub.refusal(M1).hint
+    assert (manager.hub.older() | storage.hub.older()) == {older: level}
     assert manager.seen == storage.changes == []
     assert await storage.hub.probe(*address)
+    monkeypatch.undo()
+    await until(storage.hub.connected)
+    assert manager.hub.older() == storage.hub.older() == {}
 
 
 async def test_the_oldest_level_gets_sessions_and_marked_refusals(
@@ -123,20 +131,16 @@ async def test_the_oldest_level_gets_sessions_and_marked_refusals(
     assert caught.value.code == "Unreachable"
 
 
-@pytest.mark.parametrize("level", [6, 7])
-async def test_only_an_older_leader_s_warnings_are_marked_by_their_text(
-    lab: Lab, monkeypatch: pytest.MonkeyPatch, level: int
+async def test_a_new_option_is_not_sent_to_the_previous_release(
+    lab: Lab, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    warnings = ("do not erase s1:/dev/sdb before the rebuild of v has ended", "another one")
-
-    async def warn(_: Record) -> Record:
-        return Done(warnings=warnings)
-
-    monkeypatch.setattr(hello, "LEVEL", level)
+    monkeypatch.setattr(previous_release, "NEW", {"ListVolumes.brief"})
+    monkeypatch.setattr(hello, "LEVEL", OLDEST)
     manager, storage = await lab.pair()
-    manager.answer = warn
-    answer = await storage.hub.call(M1, Ping(), BOUND_S)
-    assert answer == Done(warnings=warnings, important_warnings=warnings[:1] if level < 7 else ())
+    with pytest.raises(ConflictError, match=r"the option 'brief' is new .* on m1"):
+        await storage.hub.call(M1, ListVolumes(brief=True), BOUND_S)
+    await storage.hub.call(M1, ListVolumes(), BOUND_S)
+    assert manager.seen == [(S1, ListVolumes())]
 
 
 @pytest.mark.long
@@ -159,4 +163,4 @@ async def test_the_code_of_a_release_is_served_or_told_to_upgrade(lab: Lab, vers
                 print(error.hint)
         asyncio.run(main())"""
     printed = await asyncio.to_thread(run_python, version, "-c", program)
-    assert (b"Done" if RELEASES[version].level >= OLDEST else b"upgrade s1;") in printed
+    assert (b"Done" if RELEASES[version].level >= OLDEST else b"upgrade s1 offline") in printed

@@ -9,6 +9,7 @@ import msgspec
 import pytest
 
 from tools.releases import history
+from vastskyd.model.protocol import previous_release
 
 SAMPLES = Path(__file__).parent
 _SLOT_HEADER_BYTES = 56
@@ -22,6 +23,10 @@ def since(level: int) -> pytest.MarkDecorator:
     """Runs a test for each `version` with at least this protocol level."""
     versions = [version for version, each in history.RELEASES.items() if each.level >= level]
     return pytest.mark.parametrize("version", versions)
+
+
+previous = pytest.mark.parametrize("version", [previous_release.RELEASE])
+"""Runs a test for the one `version` whose hosts and programs must still work."""
 
 
 def whole(value: Any) -> Any:

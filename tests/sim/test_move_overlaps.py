@@ -108,7 +108,9 @@ async def test_target_that_cannot_see_its_devices_is_fenced(cluster: SimCluster)
 
 @pytest.mark.long
 @simulated(three_hosts)
-async def test_replay_on_an_older_head_is_not_interrupted(cluster: SimCluster, monkeypatch) -> None:
+async def test_a_slow_assembly_without_progress_is_not_interrupted(
+    cluster: SimCluster, monkeypatch
+) -> None:
     await start(cluster, "plain")
     monkeypatch.setattr(Turn, "note_work", lambda *_, **__: None)
     cluster.world.plan[FIRST, "md.assemble"] = Fault(FaultKind.DELAY, 280)

@@ -3,7 +3,6 @@
 import asyncio
 
 import pytest
-from msgspec.structs import replace
 
 from tests.sim.cluster import SimCluster
 from tests.sim.disaster.terminal import vastskyctl
@@ -20,7 +19,6 @@ from tests.sim.fixtures.moves import (
 from tests.sim.served import UNIT, problem_kinds, service, steps_on, until_state
 from tests.sim.shapes import simulated
 from vastskyd.head.services import restarts
-from vastskyd.head.volume_services import VolumeServices
 from vastskyd.manager.rules.attachment import services
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.events import Event, Severity
@@ -179,16 +177,3 @@ async def test_commands_show_the_services(cluster: SimCluster) -> None:
     listed = await cluster.ask(requests.ListVolumes(served=True, detached=True))
     assert [each.name for each in listed.volumes] == ["idle"]
     assert (await cluster.ask(requests.CountVolumes())).served == 2
-
-
-@simulated(three_hosts)
-async def test_count_of_an_older_head_is_unknown(
-    cluster: SimCluster, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    report = VolumeServices.report
-    monkeypatch.setattr(VolumeServices, "report", lambda self: replace(report(self), restarts=None))
-    await start(cluster, "service")
-    steps_on(cluster, SOURCE).restarts += 3
-    await asyncio.sleep(15)
-    assert (await until_state(cluster, "serving")).restarts is None
-    assert not await problem_kinds(cluster)

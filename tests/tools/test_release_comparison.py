@@ -4,9 +4,10 @@ import click
 
 from tests.samples import sample
 from tools.releases.compare import Accepted, Command, commands, problems
-from tools.releases.history import RELEASES, ROOT
+from tools.releases.history import ROOT
 from tools.releases.samples.interfaces import all_commands
 from vastskyd.cli.main import main
+from vastskyd.model.protocol.previous_release import RELEASE
 
 # These need a real host or real traffic.
 NOT_COMPARED = {
@@ -17,7 +18,7 @@ NOT_COMPARED = {
 
 
 def test_every_released_command_is_compared() -> None:
-    released = sample([*RELEASES][-1], "offered")["commands"]
+    released = sample(RELEASE, "offered")["commands"]
     lines = [f"vastskyctl {each.line} " for each in commands()]
     missing = {
         name.removeprefix("vastskyctl ")
@@ -30,9 +31,9 @@ def test_every_released_command_is_compared() -> None:
 
 def test_accepted_changes_are_in_the_changelog() -> None:
     changelog = " ".join((ROOT / "packaging/debian/changelog").read_text().split())
-    for release, _, subject, wrong_result in (e for each in commands() for e in each.accepted):
+    for _, subject, wrong_result in (e for each in commands() for e in each.accepted):
         assert wrong_result, subject
-        later_releases, _ = changelog.split(f"vastskyd ({release})")
+        later_releases, _ = changelog.split(f"vastskyd ({RELEASE})")
         assert subject in later_releases
 
 
@@ -41,21 +42,19 @@ def test_only_incompatible_differences_are_reported() -> None:
 
     def found(*accepted: Accepted, status: int = 0, **members: object) -> list[str]:
         results = {"exit": 0, "json": old}, {"exit": status, "json": old | members}
-        return [each.split()[1] for each in problems("0.6.0", Command("c", [*accepted]), *results)]
+        return [each.split()[1] for each in problems(Command("c", [*accepted]), *results)]
 
     assert not found(added=1, message="y", jobs=[{"id": "b" * 16}])
     assert found(changed=False) == found(changed=1) == [".changed"]
     assert found(jobs=[{}]) == found(jobs=[{"id": ""}]) == [".jobs.id"]
     assert found(jobs=[], message=None) == [".jobs", ".message"]
-    assert not found(Accepted("0.6.0", "exit", ""), status=4)
-    assert found(Accepted("0.5.0", "exit", ""), status=4) == ["exit"]
-    assert found(Accepted("0.6.0", "exit", "")) == ["exit"]
-    restored = Accepted("0.6.0", "exit", ""), Accepted("0.7.0", "exit", "")
-    assert (found(*restored), found(*restored, status=4)) == ([], ["exit"])
+    assert not found(Accepted("exit", ""), status=4)
+    assert found(status=4) == ["exit"]
+    assert found(Accepted("exit", "")) == ["exit"]
 
 
 def test_a_quiet_command_must_stay_quiet() -> None:
     for stream in ("stderr", "text-stderr"):
         quiet, loud = ({"exit": 0, stream: text} for text in ("", "changed"))
-        assert any(problems("0.6.0", Command("c", []), quiet, loud))
-        assert not any(problems("0.6.0", Command("c", []), loud, quiet))
+        assert any(problems(Command("c", []), quiet, loud))
+        assert not any(problems(Command("c", []), loud, quiet))

@@ -11,6 +11,9 @@ from tests.samples import SAMPLES, require_history, since
 from tools.releases import history
 from tools.releases.__main__ import main
 
+# Only the previous release keeps these samples.
+INTERFACES = {"dbus.xml", "messages.json", "offered.json"}
+
 
 def test_missing_history_is_explained(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(history, "ROOT", tmp_path)
@@ -42,8 +45,9 @@ def test_generated_samples_match_the_stored_ones(
     output, stored = tmp_path / "samples", SAMPLES / version
     monkeypatch.setattr(sys, "argv", ["releases", "samples", version, "--output", str(output)])
     main()
-    assert {each.name for each in output.iterdir()} == {each.name for each in stored.iterdir()}
-    for name in ("offered.json", "records.json", "dbus.xml"):
+    names = {each.name for each in stored.iterdir()}
+    assert {each.name for each in output.iterdir()} ^ names <= INTERFACES
+    for name in names & {"offered.json", "records.json", "dbus.xml"}:
         assert (output / name).read_text() == (stored / name).read_text()
     with pytest.raises(SystemExit):  # existing samples are never replaced
         main()

@@ -14,7 +14,7 @@ from vastskyd.model.errors import NotFoundError, UnreachableError
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.state.desired_state import Endpoint
 from vastskyd.ports.transport import Export
-from vastskyd.transports.nbd import initiator, qmp_commands
+from vastskyd.transports.nbd import initiator
 from vastskyd.transports.nbd.target import QemuExports, own_socket
 
 OWN, OTHER = NodeId("host1"), NodeId("host2")
@@ -82,16 +82,6 @@ async def test_server_of_an_older_release_is_used_until_it_stops(world):
     await exports.ensure_server(server)
     await exports.add(EXPORT, world.devices()[0])
     assert await handshake(server, path) is socket.AF_UNIX
-
-
-async def test_older_release_replaces_a_server_that_it_cannot_reach(world, monkeypatch):
-    server = world.server(OWN)
-    exports, _ = as_own_host(world)
-    await exports.ensure_server(server)
-    monkeypatch.setattr(qmp_commands, "_ON_SOCKET", "")
-    await world.exports.ensure_server(server)
-    await world.exports.add(EXPORT, world.devices()[0])
-    assert await world.connect(server, EXPORT.name)
 
 
 async def test_socket_without_a_server_is_unreachable(world, tmp_path):

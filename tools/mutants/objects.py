@@ -84,13 +84,6 @@ MUTANTS = (
         "tests/objects/s3/test_locks.py::test_append_only_key_replaces_nothing_without_versioning",
     ),
     mutant(
-        "objects-append-only-unknown-to-older-head",
-        "a head of release 0.4.0 gives an append-only key full rights",
-        "vastskyd/manager/features/objects/commands.py",
-        ("request.read_only or request.append_only", "request.read_only"),
-        "tests/sim/test_store_upgrade.py",
-    ),
-    mutant(
         "objects-row-checksum-ignored",
         "damaged metadata is returned",
         "vastskyd/objects/index/records.py",

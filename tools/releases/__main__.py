@@ -8,19 +8,22 @@ from pathlib import Path
 from tools import backup_programs
 from tools.releases import history
 from tools.releases.compare import compare
+from vastskyd.model.protocol.previous_release import RELEASE
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m tools.releases", description=__doc__)
     parser.add_argument("action", choices=("packages", "samples", "compare"))
-    parser.add_argument("version", choices=history.RELEASES)
+    parser.add_argument("version", choices=history.RELEASES, nargs="?", default=RELEASE)
     parser.add_argument("--output", type=Path, help="default: tests/samples/VERSION")
     arguments = parser.parse_args()
     if arguments.action == "packages":
         print(*history.packages(arguments.version), sep="\n")
         return
     if arguments.action == "compare":
-        print(compare(arguments.version))
+        if arguments.version != RELEASE:
+            parser.error(f"commands are compared only with {RELEASE}")
+        print(compare())
         return
     if arguments.version == "0.2.0":
         parser.error("the generator needs release 0.3.0 or later")

@@ -1,4 +1,4 @@
-"""Compares the exit codes, JSON and standard error of commands.txt with an earlier release."""
+"""Compares the exit codes, JSON and standard error of commands.txt with the previous release."""
 
 import json
 import re
@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from tools.releases import history
+from vastskyd.model.protocol.previous_release import RELEASE
 
 # Only the types of these are compared: wording, times, random values, the choice among disks, and
 # the job of a scheduled backup, which starts shortly after the command.
@@ -19,7 +20,6 @@ _GENERATED = re.compile(r"[0-9a-f]{16,}|\d{8}-\d{6}")
 
 
 class Accepted(NamedTuple):
-    release: str
     members: str
     subject: str
     wrong_result: str = ""
@@ -61,10 +61,8 @@ def _comparable(value: object, path: str) -> object:
     return type(value), _GENERATED.sub("ID", value) if isinstance(value, str) else value
 
 
-def problems(release: str, command: Command, old: Any, new: Any) -> Iterator[str]:
+def problems(command: Command, old: Any, new: Any) -> Iterator[str]:
     """Yields the differences that are not accepted, and the accepted ones that did not occur."""
-    if "unknown command" in old.get("stderr", ""):
-        return
     if old.get("exit") == new.get("exit"):
         found = dict(differences(old.get("json"), new.get("json")))
         for stream in ("stderr", "text-stderr"):
@@ -72,26 +70,20 @@ def problems(release: str, command: Command, old: Any, new: Any) -> Iterator[str
                 found["stderr"] = f"was empty, and is now {new[stream]!r:.200}"
     else:
         found = {"exit": f"{old['exit']} is now {new['exit']}"}
-    later = [*history.RELEASES][[*history.RELEASES].index(release) :]
-    accepted: set[str] = set()
-    for each in command.accepted:
-        if each.release in later:
-            accepted ^= {*each.members.split()}  # a second entry restores the first result
+    accepted = {path for each in command.accepted for path in each.members.split()}
     for path in sorted(found.keys() ^ accepted):
         yield f"{command.line}: {path} {found.get(path, 'is listed, but has not changed')}"
 
 
-def compare(release: str) -> str:
+def compare() -> str:
     """Returns a summary, or raises ReleaseError."""
     script = commands()
     lines = "\n".join(each.line for each in script).encode()
     old, new = (
         json.loads(history.run_in_tree(tree, "-m", "samples.commands", stdin=lines))
-        for tree in (history.source_tree(release), history.ROOT)
+        for tree in (history.source_tree(RELEASE), history.ROOT)
     )
-    if found := [
-        p for each in zip(script, old, new, strict=True) for p in problems(release, *each)
-    ]:
+    if found := [p for each in zip(script, old, new, strict=True) for p in problems(*each)]:
         advice = "restore these results; only wrong ones may change, as commands.txt explains"
         raise history.ReleaseError("\n".join([*found, advice]))
-    return f"{sum(map(bool, old))} commands match {release}, apart from the documented changes"
+    return f"{sum(map(bool, old))} commands match {RELEASE}, apart from the documented changes"

@@ -329,7 +329,6 @@ class Notifier:
         _write(str(self._file or os.devnull), cursor)
 
     def _held_file(self) -> str:
-        """The cursor's own file has to remain readable for release 0.8.0."""
         return f"{self._file}.held" if self._file and self._file.is_file() else os.devnull
 
     def _load_held(self) -> list[Event]:

@@ -389,7 +389,7 @@ class Scrubber:
 
 
 def _is_leaving_write_back(segment: SegmentSpec, observed: ObservedDevices) -> bool:
-    """A manager before 0.8.0 keeps write-back during a scrub, which then must not wait."""
+    """Returns whether a leg that should be write-through still has a write-back path."""
     legs = (observed.legs.get(leg.extent) for leg in segment.legs if not leg.wants_write_back)
     return any(leg is not None and observed.is_cached(leg) for leg in legs)
 

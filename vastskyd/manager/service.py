@@ -495,14 +495,17 @@ class Manager:
         because root on a node controls its data anyway."""
         if not self.is_member(peer):
             raise DeniedError(f"{peer} is not a node of this cluster", hint="use another host")
-        if is_outdated(self._state, older := self._peers.older(), peer):
-            message, hint = describe_outdated(peer, older[peer])
-            raise DeniedError(f"node {peer} {message}", hint=hint)
         if isinstance(request, peer_requests.SendReport):
             now_s = self._clock.now_s()
             await self._changes.between(partial(self._take_report, peer, request, now_s))
             return requests.Done()
         return await self.execute(request)
+
+    def check_release(self, peer: NodeId) -> None:
+        """Raises DeniedError if the node lacks features that the cluster uses."""
+        if is_outdated(self._state, older := self._peers.older(), peer):
+            message, hint = describe_outdated(peer, older[peer])
+            raise DeniedError(f"node {peer} {message}", hint=hint)
 
     async def admit(self, request: peer_requests.Join) -> peer_requests.Joined:
         """Admits a host that has a join token but no certificate yet."""

@@ -120,13 +120,13 @@ class DeniedError(VastskyError):
 
 
 class SupersededError(DeniedError):
-    """The cluster was recovered without this host. Users and older releases receive DeniedError."""
+    """The cluster was recovered without this host. Users receive DeniedError."""
 
     peer_code: ClassVar[str] = "Superseded"
 
 
 class RivalError(DeniedError):
-    """The refused host has a later history. Users and older releases receive DeniedError."""
+    """The refused host has a later history. Users receive DeniedError."""
 
     peer_code: ClassVar[str] = "Rival"
 

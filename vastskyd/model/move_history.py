@@ -34,7 +34,7 @@ class Silence(SparseRecord):
 
 class MoveHistory(SparseRecord):
     """Passes from each attachment to the next, until the volume is detached. It only guides the
-    choice of heads and limits events, so an older manager may drop it."""
+    choice of heads and limits events."""
 
     attempts: tuple[FailedAttempt, ...] = ()
     """In the order of the heads' first failures. They are forgotten after a stable run."""

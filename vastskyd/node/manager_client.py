@@ -27,7 +27,7 @@ from vastskyd.ports.peers import Peers
 # never delay them.
 REQUESTS_MAX = WireLimits().requests_in_flight * 3 // 4
 
-# Other refusals have the same code, so hosts of all releases rely on this text.
+# Other refusals have the same code, so other hosts rely on this text.
 NO_MANAGER = " is not the manager; "
 
 _ASK_TIMEOUT_S = 45.0

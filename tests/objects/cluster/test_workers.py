@@ -18,6 +18,7 @@ from tools.bench.objects import load
 from vastskyd.model.cluster.objects.services import SETS_MAX, GatewayKey, ObjectService, TlsIdentity
 from vastskyd.model.protocol import object_units
 from vastskyd.model.protocol.object_units import ControlReply
+from vastskyd.model.protocol.previous_release import RELEASE
 from vastskyd.objects.cluster import index, workers
 from vastskyd.objects.index import postgres
 
@@ -121,10 +122,9 @@ def test_no_process_outlives_another(site, victims, number, status):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("release", ["0.6.0", "0.7.0"])
-def test_a_new_front_uses_the_index_and_a_set_of_an_earlier_release(site, release):
-    require_history(release)
-    site.release = release
+def test_a_new_front_uses_the_index_and_a_set_of_the_previous_release(site):
+    require_history(RELEASE)
+    site.release = RELEASE
     site.create()
     old = site.add_set(1).client()
     site.release, site.cores = "", 4

@@ -147,7 +147,7 @@ class Node:
         # A new pod of a shared volume may replace one on a dead node, which staging fences.
         if is_block or not await self._is_mounted(name, staging):
             await self.stage(request)
-        self._record(catalog.name_for(name), staging)  # an earlier release may have staged it
+        self._record(catalog.name_for(name), staging)  # the mount may predate these records
         if not await self._devices.is_readable(name):
             raise BusyError(f"volume {name} cannot be read on this node", hint=_STALE_HINT)
         staged = self._devices.mount_at(staging)

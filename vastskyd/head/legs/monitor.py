@@ -220,7 +220,7 @@ def _continued(
 ) -> _Watched:
     """Returns the leg's record. Its state lasts for an epoch, the rest as long as its device."""
     epoch = seen.name.epoch if seen else want.volume.epoch if want else None
-    disk = (want.leg.disk if want else None) or extent  # an older manager does not name it
+    disk = (want.leg.disk if want else None) or extent
     if watched is None or watched.epoch != epoch:
         watched = _Watched(epoch, disk)
     elif seen is None:

@@ -92,7 +92,7 @@ class Backlog:
 
     @property
     def disk(self) -> str:
-        """An older manager does not name the disk."""
+        """The id of the leg's disk, or that of its extent if the disk is not known."""
         return (self.leg.disk if self.leg else None) or self.path.name.extent
 
     def sample(self, done: int, in_flight: int, now_s: float) -> int:

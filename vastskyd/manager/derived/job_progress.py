@@ -114,7 +114,7 @@ def _zeroing_rate(context: PlanningContext, job: Job) -> tuple[int, float] | Non
         if done_bytes < extent.length_bytes:
             left_bytes[extent.disk] += extent.length_bytes - done_bytes
             rates[extent.disk] = max(rate_bytes, rates.get(extent.disk, 0))
-    if not rates or not all(rates.values()):  # older releases report no rate
+    if not rates or not all(rates.values()):
         return None
     left_s = max(left_bytes[disk] / rate_bytes for disk, rate_bytes in rates.items())
     return sum(rates.values()), float(round(context.wall_s + left_s))

@@ -72,8 +72,7 @@ def blocking_manager(context: PlanningContext) -> str:
 
 
 def log_notes(context: PlanningContext) -> Iterator[str]:
-    """Names the volumes without a bad block log. As a problem, this would keep health from `ok`
-    during a rolling upgrade from 0.6.0."""
+    """Names the volumes without a bad block log."""
     ids = {v for each in context.node_status.values() if each.online for v in each.without_log}
     if names := sorted(each.name for each in filter(None, map(context.records.volumes.get, ids))):
         yield (

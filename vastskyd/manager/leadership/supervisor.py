@@ -434,6 +434,8 @@ class ManagerSupervisor:
 
     async def route(self, peer: NodeId, request: Record) -> Record:
         self._check_gate()
+        if isinstance(self._current, Manager):
+            self._current.check_release(peer)
         if isinstance(request, requests.ShowJob):  # a host may wait for the job that removes it
             return await self._current.execute(request)
         if self.admits(peer) and not self.is_member(peer):

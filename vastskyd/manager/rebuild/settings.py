@@ -44,7 +44,7 @@ def with_settings(
     volume = msgspec.structs.replace(volume, **msgspec.structs.asdict(newest))
     if not LAYOUTS[volume.layout].parity_legs:  # the layout may come from another segment's disk
         volume = msgspec.structs.replace(volume, auto_legs=False)
-    # A disk omits settings that do not fit, and so does a host of an older release.
+    # A disk omits settings that do not fit.
     was_omitted = any(f.record.set_revision > revision for f in found if f.record.segment == 0)
     if volume.last_use:  # later uses may exist on hosts that were not found
         volume = msgspec.structs.replace(volume, last_use=volume.last_use + _USES_UNKNOWN)

@@ -166,7 +166,7 @@ def _of_link(context: PlanningContext, volume: Volume, head: NodeId) -> Iterator
     if serving is None or has_link or (has_link is None and not lacks_network):
         return
     network = serving.network
-    if has_link is None:  # a head before 0.9.0
+    if has_link is None:  # the head has not checked its links
         lasting = _is_settled(context, head)
     else:
         unmet = Unmet(need=Need(kind=NeedKind.NETWORK, name=network))

@@ -1,6 +1,6 @@
 """Defines the wait for the hosts' first reports to a manager.
 
-Until a host has reported, it looks like one that is down or runs an older release. Requests and
+Until a host has reported, it looks like one that is down. Requests and
 rules that would act on that appearance wait for `awaited_hosts`.
 """
 

@@ -242,7 +242,7 @@ class NodeStatus(msgspec.Struct, frozen=True):
 
     @property
     def is_member_down(self) -> bool:
-        """Whether the node's etcd member is known not to work. Older releases do not report it."""
+        """Whether the node's etcd member is known not to work."""
         return self.member is not None and self.member.condition is not MemberCondition.WORKING
 
     @property

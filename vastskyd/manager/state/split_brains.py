@@ -38,8 +38,8 @@ def check_one_history(records: ClusterState, volume: Volume) -> None:
 def split_brain_hint(records: ClusterState, other: Volume) -> str:
     if any(other.split_from in each for each in records.indexes.store_parts.values()):
         return (
-            "its object store deletes no files until you choose one side for all its volumes,"
-            ' except on heads before 0.7.0; see "Split brain" in the recovery guide'
+            "its object store deletes no files until you choose one side for all its volumes;"
+            ' see "Split brain" in the recovery guide'
         )
     return (
         f"compare them, then keep both with `vastskyctl volume rename {other.name} NAME`, discard"

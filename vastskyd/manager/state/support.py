@@ -1,4 +1,4 @@
-"""Refuses what the release or kernel of a host does not support.
+"""Refuses what the kernel of a host does not support.
 
 A host that has not reported gets no volume or leg that needs a capability. It delays a request only
 if it is online and may get the volume, or if the caller names it.
@@ -65,8 +65,8 @@ def check_online_hosts(context: PlanningContext) -> None:
 
 
 def check_support(context: PlanningContext, volume: Volume) -> None:
-    """Raises ConflictError if one of the volume's heads is known to lack something
-    that this record needs, and the stored one does not."""
+    """Raises ConflictError if one of the volume's heads is known to lack something that this
+    record needs, and the stored one does not."""
     stored, on = context.records.volumes.get(volume.id), volume.user_attachment()
     heads = volume.standby if on is None else (on.head, *volume.standby)
     for node in reported_hosts(context, heads):

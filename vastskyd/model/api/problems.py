@@ -457,7 +457,7 @@ class ProblemKind(StrEnum):
         "share-acls-outdated",
         Severity.WARNING,
         Remedy.SERVICES,
-        "Release 0.7.0 has created this share in a domain, so access to a file can survive its"
+        "An early release has created this share in a domain, so access to a file can survive its"
         " revocation.",
         phrases=("has ACLs from release 0.7.0",),
     )

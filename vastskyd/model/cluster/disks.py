@@ -60,7 +60,7 @@ class Disk(SparseRecord):
     reported: str = ""
     """The reason given by a user or a monitor who declared the disk failing; otherwise empty."""
     disk_class: str = ""
-    """Empty until its host has proposed one, which older releases do not."""
+    """Empty until its host has proposed one."""
     integrity: bool = False
     """Its sectors carry protection information or other metadata."""
     flush: FlushProfile = FlushProfile()

@@ -184,7 +184,7 @@ class Job(Record):
     node: str = ""
     """The node that is added to or removed from the users of a shared volume, else empty."""
     waiting: bool | None = None
-    """Whether the `message` of a running job says what it waits for. Absent before 0.6.0."""
+    """Whether the `message` of a running job says what it waits for."""
 
     def goes_on_as(self, seen: "Job | None") -> bool:
         """Returns whether the job still runs and has not changed since it was `seen`. Ignores its

@@ -313,10 +313,10 @@ class Attachment(SparseRecord):
     """The head's boot id when it began to attach, repair or detach the volume, or empty."""
     origin: NodeId | None = None
     """The head from which the volume has moved here, or `head` if it was restarted there. It
-    only guides the choice of heads and retries, so an older manager may drop it."""
+    only guides the choice of heads and retries."""
     due_s: PointInTime | None = None
     """Until a volume that has left a head is served again: the time from which it is reported as
-    unavailable. An older manager may drop it."""
+    unavailable."""
     history: MoveHistory = MoveHistory()
 
     @property

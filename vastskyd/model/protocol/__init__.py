@@ -1,1 +1,1 @@
-"""The requests between daemons, and their compatibility with older releases."""
+"""The requests between daemons, and their compatibility with the previous release."""

@@ -1,6 +1,7 @@
 """Defines the protocol level, which each side sends in the hello, and the encoding of requests."""
 
 from collections.abc import Iterator, Mapping
+from enum import Enum
 from functools import cache
 from typing import Any, Final
 
@@ -54,11 +55,8 @@ def without_defaults(value: Any) -> Any:
 
 def new_feature(request: Record) -> str:
     """Describes the first part of the request that the previous release lacks; empty if none."""
-    for name in _used_names(request) if previous_release.NEW else ():
-        if name in previous_release.NEW:
-            kind, _, field = name.partition(".")
-            return f"the option {field!r}" if field else f"the request {kind}"
-    return ""
+    parts = _parts(request) if previous_release.NEW else ()
+    return next((words for name, words in parts if name in previous_release.NEW), "")
 
 
 def needs_upgrade_error(feature: str, nodes: str) -> ConflictError:
@@ -69,16 +67,20 @@ def needs_upgrade_error(feature: str, nodes: str) -> ConflictError:
     )
 
 
-def _used_names(value: Any) -> Iterator[str]:
-    """Yields "Type" for each record in the value, and "Type.field" for each field that is set."""
+def _parts(value: Any) -> Iterator[tuple[str, str]]:
+    """Yields each record, set field and enum member in the value: its name as in `NEW`, and words
+    for a message."""
+    kind = type(value).__name__
     if isinstance(value, Record):
-        yield (kind := type(value).__name__)
+        yield kind, f"the request {kind}"
         for key, member in _set_fields(value):
-            yield f"{kind}.{key}"
-            yield from _used_names(member)
+            yield f"{kind}.{key}", f"the option {key!r}"
+            yield from _parts(member)
+    elif isinstance(value, Enum):
+        yield f"{kind}.{value.value}", f"the value {value.value!r}"
     elif isinstance(value, tuple | list | Mapping):
         for item in value.values() if isinstance(value, Mapping) else value:
-            yield from _used_names(item)
+            yield from _parts(item)
 
 
 def _set_fields(record: Record) -> Iterator[tuple[str, Any]]:

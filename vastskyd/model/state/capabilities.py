@@ -1,7 +1,6 @@
 """Lists what a host's kernel may lack, and what needs it.
 
-Placement, failover, the refusals in `manager/state/support.py` and the table in the upgrade guide
-are derived from these rows.
+Placement, failover and the refusals in `manager/state/support.py` are derived from these rows.
 """
 
 from collections.abc import Callable
@@ -15,9 +14,7 @@ from vastskyd.model.cluster.records import Role, Volume
 from vastskyd.model.state.reported_state import ALIGNMENT_CHECK, BAD_BLOCK_LOG, NodeReportedState
 
 ALIGNMENT_FAULT: Final = "mishandles misaligned direct I/O"
-ALIGNMENT_HINT: Final = (
-    "install vastskyd 0.9.0 or later and the kernel modules raid0, dm-delay and dm-zero, and reboot"
-)
+ALIGNMENT_HINT: Final = "install the kernel modules raid0, dm-delay and dm-zero, and reboot"
 
 
 def _never(_: object) -> bool:
@@ -44,7 +41,7 @@ class Row(msgspec.Struct, frozen=True):
     for_repair: bool = True
     """Whether a head also needs it to repair or back up a detached volume."""
     shown_by: Callable[[NodeReportedState], bool] = _never
-    """Detects a capability of the kernel, which reports do not name."""
+    """Whether a report shows that the host has it."""
     values: tuple[str, ...] = ()
     """The settings that a head cannot use without it, for `NodeView.unsupported`."""
     cause: str = "vastskyd has not reported yet"

@@ -80,7 +80,7 @@ class RecoveryMetadata(SparseRecord):
     sector_bytes: int = 0
     """The volume's logical sector size; 0 if unknown."""
     settings: VolumeSettings | None = None
-    """Set only for segment 0, and dropped by older releases. It contains secrets."""
+    """Set only for segment 0. It contains secrets."""
     key_id: str = ""
     """The key of an encrypted volume."""
     unformatted: bool = False
@@ -91,9 +91,9 @@ class RecoveryMetadata(SparseRecord):
     volume_layout: Layout | None = None
     """The layout to which `copies` belongs. Set only if the volume has or is to get parity."""
     sealed: bytes = b""
-    """Replaces `settings` that storage hosts must not read or change. Older releases drop it."""
+    """Replaces `settings` that storage hosts must not read or change."""
     fork: int | None = None
-    """The segment's revision in `Volume.forked`, while it waits. Older releases drop it."""
+    """The segment's revision in `Volume.forked`, while it waits."""
 
 
 class ExtentSpec(SparseRecord):
@@ -257,8 +257,7 @@ class LegSpec(SparseRecord):
     write_back: bool = False
     """Connect in write-back mode."""
     shared_write_back: bool = False
-    """Replaces `write_back` for a shared volume. Release 0.4.0 has to ignore it, because it would
-    export the volume before the leg is write-through again."""
+    """Replaces `write_back` for a shared volume."""
     omitted: bool = False
     """The leg is not fenced, and is not about to be: start the segment without waiting for it."""
     departing: bool = False

@@ -56,8 +56,7 @@ class Checklist(SparseRecord):
 class Unmet(SparseRecord):
     need: Need
     state: str = ""
-    """The LoadState of a unit that exists but cannot be started. With `group` or `file`, it is the
-    text that a manager of 0.9.0 shows, which could not decode a new NeedKind."""
+    """The LoadState of a unit that exists but cannot be started."""
     lacks: Need | None = None
     """The missing program or user of a unit."""
     group: str = ""

@@ -390,7 +390,7 @@ class NodeReportedState(SparseRecord):
     version: str = ""
     """The version of vastskyd."""
     capabilities: tuple[str, ...] = ()
-    """The names of what its release supports (capabilities.py)."""
+    """Only for `previous_release.CAPABILITY_NAMES`."""
     first_generation: int | None = None
     """The manager generation of the first desired state that this daemon received."""
     transports: tuple[str, ...] = (Transport.NBD,)
@@ -408,7 +408,7 @@ class NodeReportedState(SparseRecord):
     """Describes a nearly full state directory, if the node is a manager."""
     route_faults: tuple[RouteFault, ...] = ()
     readiness: ReadinessReport | None = None
-    """Set by every head from 0.9.0 on."""
+    """Set by every head."""
     shutdown: Stage = Stage.RUNNING
     """Unless it is RUNNING, the node is shutting down, and will stay up if all others do so too."""
     kept_legs: KeptLegs = KeptLegs.NONE

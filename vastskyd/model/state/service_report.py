@@ -20,7 +20,7 @@ class ServiceReport(SparseRecord):
     clients: int = 0
     problem: str = ""
     foreign: str | None = None
-    """Why the volume is not its part of an object store, if so. None from 0.5.0."""
+    """Why the volume is not its part of an object store, if so."""
     objects: str = ""
     """The digest of the gateway's settings that the report refers to; empty without a gateway."""
     configured: bool = False
@@ -46,7 +46,6 @@ class ServiceReport(SparseRecord):
     idle: bool = False
     """Whether `problem` is that of `ServiceStatus.idle`, which does not affect moves."""
     restarts: RestartReport | None = None
-    """None before 0.10.0."""
     pending: str = ""
     """The unit that a start or stop waits for, once that has taken several seconds."""
     slow_start: bool = False

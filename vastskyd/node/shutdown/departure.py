@@ -172,7 +172,7 @@ class Departure:
         return not self.begun.is_set()
 
     async def _await_successor(self) -> None:
-        """A leader before 0.8.0 takes a first report after the notice for the host's return."""
+        """Waits until the new leader has a report of this host, which then precedes its notice."""
         while self._agent.reported_to == self._node:
             await self._clock.sleep(_LEADER_POLL_S)
         log.info("handed the leadership over to %s", self._agent.reported_to)

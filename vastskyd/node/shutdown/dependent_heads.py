@@ -119,7 +119,7 @@ class DependentHeads:
         return node in self._heads() or {node, self._managers.here}.isdisjoint(self._managers.hosts)
 
     async def _ask(self, node: NodeId, contact: Contact | None) -> None:
-        """A head that is down, or runs a release before 0.9.0, is not waited for."""
+        """Asks a head whether it relies on this host. One that is down is not waited for."""
         request = CheckReliance()
         with suppress(VastskyError):
             if contact is None:  # a dead host's session ends much sooner

@@ -235,7 +235,7 @@ def _set_limits(session: Session, timeout_s: int) -> None:
 
 def _limit_request_size(session: Session) -> None:
     """A write beyond the first burst starts LIO's Data-Out timer, which closes the connection if
-    the data waits 3 s behind other writes. Targets before 0.8.0 allow a burst of only 64 KiB."""
+    the data waits 3 s behind other writes."""
     burst_kib = sysfs.first_number(session.attribute("first_burst_len")) // KIB
     queue = f"{session.disk_directory}/queue"
     size_kib = min(burst_kib, sysfs.first_number(sysfs.attribute(f"{queue}/max_hw_sectors_kb")))

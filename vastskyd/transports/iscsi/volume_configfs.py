@@ -59,7 +59,6 @@ def _volume_ids() -> list[VolumeId]:
 
 
 def _served(volume: VolumeId, known: Serving | None) -> ServedVolume:
-    # A target of release 0.3.0 has no fileio backstore, and is replaced like an incomplete one.
     if _is_enabled(volume) and _file(volume).is_dir():
         serving = known or _read_acls(_group(volume) / "acls")
     else:

@@ -12,7 +12,7 @@ _IDENTIFIER = re.compile(
 
 
 def format_path(name: PathName) -> str:
-    """Returns the identifier. Release 0.2.0 connected all paths in turn 0, and wrote no turn."""
+    """Returns the identifier, which omits turn 0."""
     turn = f":{name.turn}" if name.turn or name.cache else ""
     cache = f":{name.cache}" if name.cache else ""
     return f"vastsky:{name.extent}:{name.epoch}:{name.network}{turn}{cache}"

@@ -22,8 +22,7 @@ from vastskyd.transports.nbd.handshake import WRITE_THROUGH
 SETTINGS_ID = "vastsky-settings"
 _TLS_ID = "vastsky-tls"
 _AUTHZ_ID = "vastsky-authz"
-# Marks the settings of a server on a Unix socket. Older releases cannot reach such a server; they
-# fail to decode its settings, and so replace it.
+# Marks the settings of a server on a Unix socket.
 _ON_SOCKET = "unix:"
 
 # Linux AIO, not io_uring: some distributions and administrators switch io_uring off
@@ -72,8 +71,7 @@ def _credentials(tls_dir: Path) -> Command:
         "dir": str(tls_dir),
         "endpoint": "server",
         "verify-peer": True,
-        # Heads ask for TLS 1.2; those of older releases for 1.3, where a session ticket sent after
-        # the handshake would reach a kernel that reads NBD.
+        # With TLS 1.3, a session ticket would follow the handshake, and reach the kernel's NBD.
         "priority": "NORMAL:%NO_TICKETS",
     }
 

@@ -120,7 +120,7 @@ def _assembly_failure(context: PlanningContext, volume: Volume, on: Attachment) 
     if not (_has_stalled(context, volume, progress) or has_erred):
         return None
     why = assembly_message(context, volume, status) if status else ""
-    # Before 0.9.0, a head that replays a journal reports neither a message nor progress.
+    # A head that names no obstacle is only slow, and another one would have the same work.
     is_silent = status is not None and not why
     if is_silent and not volume.shared:
         return None

@@ -117,7 +117,7 @@ def follow_age(context: PlanningContext, disk: Disk, status: DiskStatus) -> None
 
 
 def is_copy(context: PlanningContext, disk: Disk, other: DiskStatus) -> bool:
-    """Returns whether another host's device is older than the disk. Older releases do not say."""
+    """Returns whether another host's device is older than the disk."""
     known, has_lost_slot = _known_generation(context, disk), other.has_lost_slot
     is_older = ages.is_older(other.generation, known, has_lost_slot=has_lost_slot)
     return other.generation > 0 and is_older

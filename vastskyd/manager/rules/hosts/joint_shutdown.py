@@ -87,7 +87,6 @@ def _is_live(context: PlanningContext, node: Node) -> bool:
 
 
 def _reported_stage(context: PlanningContext, node: Node) -> Stage:
-    """A host before 0.10.0 reports none, and leaves as if it were alone."""
     status = context.node_status[node.id]
     return status.report.shutdown if status.online and status.report else Stage.RUNNING
 

@@ -91,7 +91,7 @@ class StoreKey(SparseRecord):
     """Empty for all buckets."""
     created_s: PointInTime = 0.0
     append_only: bool = False
-    """Overrides `read_only`, which is set too, so that release 0.4.0 lets the key only read."""
+    """Overrides `read_only`, which is set too."""
 
     def __repr__(self) -> str:
         return f"StoreKey(name={self.name!r}, id={self.id!r})"
@@ -155,8 +155,7 @@ class StoreSettings(SparseRecord):
     adopted: tuple[AdoptedVolume, ...] = ()
     """Empty once the gateways have accepted all volumes of an adoption."""
     releasing: bool = False
-    """The store is removed once its volumes are detached, and they stay. This does not use
-    `deleting`, for which an older manager would delete them."""
+    """The store is removed once its volumes are detached, and they stay."""
     refusal: str = ""
     """Why an adoption is being undone."""
 

@@ -1,4 +1,4 @@
-"""Tests the settings of object stores that a gateway of release 0.4.0 would mishandle."""
+"""Tests append-only keys, reclaiming, and the wildcards in the certificates of object stores."""
 
 import pytest
 
@@ -27,7 +27,7 @@ def test_append_only_keys_and_reclaiming() -> None:
     simulate(body)
 
 
-def test_only_a_command_after_the_upgrade_certifies_bucket_names(monkeypatch) -> None:
+def test_a_certificate_without_bucket_names_gets_them(monkeypatch) -> None:
     async def body(cluster: SimCluster) -> None:
         async def wildcards_after(request, store="media"):
             await cluster.do(request)
@@ -38,11 +38,11 @@ def test_only_a_command_after_the_upgrade_certifies_bucket_names(monkeypatch) ->
 
         names = {"dns_names": ("s3.example",)}
         with monkeypatch.context() as patch:  # as release 0.4.0 created it
-            patch.setattr("vastskyd.manager.features.objects.creation.bucket_names", lambda _: ())
+            for module in ("creation", "certificates"):
+                name = f"vastskyd.manager.features.objects.{module}.bucket_names"
+                patch.setattr(name, lambda _: ())
             assert await wildcards_after(new_store(head="n2", **names)) == []
-        assert await wildcards_after(change(address="192.0.2.30/24")) == []
-        assert await wildcards_after(change(**names)) == ["*.s3.example"]
-        assert await wildcards_after(change(address="192.0.2.31/24")) == ["*.s3.example"]
+        assert await wildcards_after(change(address="192.0.2.30/24")) == ["*.s3.example"]
         assert await wildcards_after(change(dns_names=())) == []
         new = new_store("new", head="n1", address="192.0.2.21/24", **names)
         assert await wildcards_after(new, "new") == ["*.s3.example"]

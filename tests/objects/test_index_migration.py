@@ -1,4 +1,4 @@
-"""The code of release 0.4.0 shares an index with this release."""
+"""An index that the code of release 0.4.0 has written is migrated."""
 
 import asyncio
 import textwrap
@@ -9,7 +9,7 @@ from tests.objects.gateways import SMALL, assert_no_leaks, get, options_for, pay
 from tests.samples import require_history
 from tools.releases.history import run_python
 from vastskyd.objects.gateway import open_store
-from vastskyd.objects.values import Attributes, BucketSettings
+from vastskyd.objects.values import Attributes
 
 pytestmark = pytest.mark.long
 PROGRAM = """
@@ -35,7 +35,7 @@ def old(tmp_path, index_url):
     return run
 
 
-async def test_both_releases_use_a_migrated_index(old, tmp_path, index_url):
+async def test_parts_and_deletions_of_a_migrated_index(old, tmp_path, index_url):
     await old("""
         await store.create_bucket("b")
         upload = (await store.create_upload("b", b"parts")).id
@@ -47,34 +47,5 @@ async def test_both_releases_use_a_migrated_index(old, tmp_path, index_url):
         assert await (await store.open("b", b"parts")).read(7, 18) == bytes(range(7, 18))
         assert await sql(store, "SELECT key FROM versions WHERE length(data) > 0") == [(b"parts",)]
         await store.put("b", b"k", payload(SMALL), attributes=Attributes(tags={"by": "new"}))
-        await old("""
-            assert await (await store.open("b", b"parts")).read() == bytes(range(20))
-            assert (await store.head("b", b"k")).attributes.tags == {"by": "new"}
-            await store.update_attributes("b", b"k", lambda _: values.Attributes(owner="old"))
-            await store.delete("b", b"parts")
-            await maintenance.delete_queued(store, store.sets.own())
-            """)
-        assert (await store.head("b", b"k")).attributes == Attributes(owner="old")
         assert await get(store, b"k") == payload(SMALL)
         await assert_no_leaks(store)
-
-
-async def test_older_gateway_reads_but_cannot_change_a_bucket_with_object_lock(old, core):
-    await core.create_bucket("l", BucketSettings("locked"))
-    info = await core.put("l", b"k", b"data", attributes=Attributes(legal_hold=True))
-    await old("""
-        from vastskyd.objects.index import expiry
-        reader = await store.open("l", b"k")
-        assert await reader.read() == b"data"
-        results = await asyncio.gather(
-            store.put("l", b"k", b""),
-            store.create_upload("l", b"k"),
-            store.delete("l", b"k"),
-            store.delete_version("l", b"k", values.LATEST),
-            store.update_attributes("l", b"k", lambda old: old),
-            store.update_bucket("l", lambda old: old),
-            store.index.write(expiry.expire, "l", reader.info, 2**60),
-            return_exceptions=True)
-        assert all(isinstance(each, msgspec.ValidationError) for each in results), results
-        """)
-    assert await core.head("l", b"k") == info
