@@ -51,7 +51,6 @@ class ParsedCall(msgspec.Struct, frozen=True):
 class Method:
     name: str
     request: type[Record]
-    description: str
     action: Action | None = None  # the required polkit action; None: all users may call
     destroys: tuple[str, ...] = ()  # options that require Action.DESTROY_DATA
     target: tuple[str, ...] = ()  # members that the object's name contains, separated by colons
@@ -62,6 +61,11 @@ class Method:
     raises: tuple[type[VastskyError], ...] = ()  # besides the errors that all methods may raise
     needs_root: bool = False  # polkit cannot grant it, because the caller would gain root's rights
     extra_s: float = 0.0  # how much longer than other methods it may take
+    own_description: str = ""  # only if the request's docstring describes another method
+
+    @property
+    def description(self) -> str:
+        return self.own_description or " ".join((self.request.__doc__ or "").split())
 
     @property
     def is_restricted(self) -> bool:

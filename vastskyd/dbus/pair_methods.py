@@ -12,30 +12,22 @@ _FENCE_EXTRA_S = 180.0
 
 MANAGER_METHODS = (
     Method(
-        "SetStandbyManager", requests.SetStandbyManager,
-        "Sets or clears the standby manager of a cluster with two heads. It can take over once"
-        " Status reports its copy as synchronized.",
-        Action.MANAGE_CLUSTER, raises=(ConflictError, NotFoundError),
+        "SetStandbyManager", requests.SetStandbyManager, Action.MANAGE_CLUSTER,
+        raises=(ConflictError, NotFoundError),
     ),
     Method(
-        "TakeOver", requests.TakeOver,
-        "Makes this standby manager the manager. Make a dry run first, and have a person confirm"
-        " that the other host has been off since the time that it returns.",
-        Action.MANAGE_CLUSTER, raises=(ConflictError,), extra_s=_TAKE_OVER_EXTRA_S,
+        "TakeOver", requests.TakeOver, Action.MANAGE_CLUSTER, raises=(ConflictError,),
+        extra_s=_TAKE_OVER_EXTRA_S,
     ),
 )  # fmt: skip
 
 NODE_METHODS = (
     Method(
-        "SetFenceDevices", requests.SetFenceDevices,
-        "Sets the devices that switch the node's power. No method returns their options.",
-        needs_root=True, raises=(ConflictError, DeviceError, NotFoundError, UnreachableError),
+        "SetFenceDevices", requests.SetFenceDevices, needs_root=True,
+        raises=(ConflictError, DeviceError, NotFoundError, UnreachableError),
     ),
     Method(
-        "Fence", requests.FenceNode,
-        "Tests a fence device: cuts the node's power, and restores it. Must be called on the other"
-        " host of the pair, which takes over if the node was the manager.",
-        Action.MANAGE_CLUSTER, raises=(ConflictError, DeviceError, NotFoundError),
-        extra_s=_FENCE_EXTRA_S,
+        "Fence", requests.FenceNode, Action.MANAGE_CLUSTER,
+        raises=(ConflictError, DeviceError, NotFoundError), extra_s=_FENCE_EXTRA_S,
     ),
 )  # fmt: skip

@@ -36,8 +36,8 @@ class VolumeStatistics(Record):
 
 
 class ShowStatistics(UserRequest):
-    """Reads the counters of an attached volume from its head.
-    ConflictError: the volume is not attached. UnreachableError: its head does not answer."""
+    """Returns the I/O counters and space usage of an attached volume, read from its head. Fails
+    with Conflict if the volume is not attached, and Unreachable if its head does not answer."""
 
     ANSWER = VolumeStatistics
 

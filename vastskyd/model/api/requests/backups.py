@@ -27,7 +27,7 @@ class AddBackupTarget(JobRequest):
 
 
 class RemoveBackupTarget(ChangeRequest):
-    """Removes a target from the cluster. The backups on it are not deleted."""
+    """Removes a backup target from the cluster. The backups on it are not deleted."""
 
     name: str
     """The target's name."""
@@ -36,7 +36,7 @@ class RemoveBackupTarget(ChangeRequest):
 
 
 class ListBackupTargets(Paged):
-    """Lists the backup targets."""
+    """Returns a page of the backup targets, without their credentials."""
 
     ANSWER = views.BackupTargetList
 
@@ -52,8 +52,8 @@ class CreateBackup(JobRequest):
 
 
 class SetBackupSchedule(ChangeRequest):
-    """Sets a volume's backup schedule for one target. Retention applies only to scheduled backups,
-    and keeps all of them if no `keep` option is set."""
+    """Sets the interval and retention of a volume's backups to one target. Retention applies only
+    to scheduled backups, and keeps all of them if no `keep` option is set."""
 
     volume: str
     every_s: Duration
@@ -84,7 +84,8 @@ class SetBackupSchedule(ChangeRequest):
 
 
 class ListBackups(Paged):
-    """Lists the complete backups on a target, including those of other clusters."""
+    """Returns a page of the complete backups on a target, including those of other clusters. A head
+    reads them from the target. While it is reading, pages are empty but have a next page."""
 
     ANSWER = views.VolumeBackupList
 
@@ -108,8 +109,8 @@ class VerifyBackups(JobRequest):
 
 
 class RestoreBackup(JobRequest):
-    """Restores a backup to a new volume, which cannot be used until the job has completed.
-    The followers in the backup become followers of the new volume."""
+    """Restores a backup to a new volume, which cannot be used until the job has completed, and is
+    deleted if the job fails. The followers in the backup become followers of the new volume."""
 
     backup: str
     """The backup, as VOLUME@TIME; VOLUME alone or VOLUME@latest selects its latest backup."""
@@ -136,8 +137,9 @@ class RestoreBackup(JobRequest):
 
 
 class ReplaceVolume(ChangeRequest):
-    """Puts another volume, such as a restored backup, in a volume's place. Both are detached.
-    If the replacement has followers, they replace those of the volume."""
+    """Puts another volume, such as a restored backup, in a volume's place. Both must be detached.
+    The replaced volume remains as replaced-ID. If the replacement has followers, they replace those
+    of the volume."""
 
     volume: str
     replacement: str

@@ -11,7 +11,7 @@ from vastskyd.model.record import Duration, Record
 
 
 class ShowStatus(UserRequest):
-    """Returns the cluster's status."""
+    """Returns the cluster's status: its health, problems and counts."""
 
     ANSWER = views.ClusterStatus
     brief: bool = False
@@ -22,7 +22,7 @@ class ShowStatus(UserRequest):
 
 
 class ListNodes(Paged):
-    """Lists nodes."""
+    """Returns a page of the nodes, or one node."""
 
     ANSWER = views.NodeList
 
@@ -31,7 +31,7 @@ class ListNodes(Paged):
 
 
 class ListDisks(Paged):
-    """Lists enrolled disks and candidates."""
+    """Returns a page of the disks, both enrolled ones and candidates, or one disk."""
 
     ANSWER = views.DiskList
     node: str = ""
@@ -45,7 +45,7 @@ class ListDisks(Paged):
 
 
 class ListJobs(Paged):
-    """Lists jobs."""
+    """Returns a page of the jobs, running and finished, oldest first."""
 
     ANSWER = views.JobList
 
@@ -54,7 +54,8 @@ class ListJobs(Paged):
 
 
 class ShowJob(UserRequest):
-    """Returns a job, optionally after waiting for it to change."""
+    """Returns a job's record when the job has ended, when it differs from `seen`, or after
+    `wait_s` seconds."""
 
     ANSWER = views.JobList
 
@@ -68,7 +69,7 @@ class ShowJob(UserRequest):
 
 
 class ListEvents(UserRequest):
-    """Lists the most recent events."""
+    """Returns the newest events, oldest first."""
 
     ANSWER = views.EventList
     after: int = 0
@@ -91,7 +92,8 @@ class Revision(Record):
 
 
 class ShowRevision(UserRequest):
-    """Returns the revision of the cluster state, optionally after waiting for it to change."""
+    """Returns a number that changes whenever the cluster state changes. With `wait_s`, waits until
+    the revision differs from `known`."""
 
     ANSWER = Revision
 
@@ -109,7 +111,8 @@ class Token(Record):
 
 
 class CreateToken(ChangeRequest):
-    """Creates a join token. Rejects an `idempotency_key`, because the secret is not stored."""
+    """Creates a token with which hosts can join until it expires. It accepts no idempotency key,
+    because the secret is not stored."""
 
     ANSWER = Token
 
@@ -124,7 +127,9 @@ class RevokeTokens(ChangeRequest):
 
 
 class EnrolDisk(JobRequest):
-    """Enrols a disk. If it is already enrolled, the job completes immediately."""
+    """Adds a disk to the cluster. The object's path has to contain NODE:PATH. Refused if the disk
+    holds data, unless `wipe` is set. If the disk is already enrolled and in use, the job succeeds
+    at once."""
 
     node: NodeId
     path: str
@@ -135,13 +140,16 @@ class EnrolDisk(JobRequest):
 
 
 class RetireDisk(JobRequest):
-    """Moves a disk's data elsewhere and removes the disk. `disk` is an id or NODE:PATH."""
+    """Moves a disk's data to other disks, and removes the disk from the cluster. The disk is named
+    by its id or as NODE:PATH. A lost disk is removed at once. Refused if a lost disk has the only
+    copy of a volume."""
 
     disk: str
 
 
 class FailDisk(ChangeRequest):
-    """Marks a disk as failing. It stays in use until its data has been moved."""
+    """Marks a disk as failing, or clears the mark. The disk stays in use until its data has been
+    moved to other disks."""
 
     disk: str
     reason: str = ""
@@ -151,13 +159,16 @@ class FailDisk(ChangeRequest):
 
 
 class FailNode(ChangeRequest):
-    """Declares an unreachable node lost, so that failover and rebuild start immediately."""
+    """Declares an unreachable node lost. Its volumes fail over to standby heads and its legs are
+    rebuilt immediately. Refused if the node is reachable."""
 
     node: NodeId
 
 
 class MaintainNode(JobRequest):
-    """Puts a node into maintenance. The job completes when the node can be shut down safely."""
+    """Puts a node into maintenance: its volumes move to standby heads, and its legs are not rebuilt
+    elsewhere. The job completes when it is safe to shut the node down. Refused if it holds the only
+    copy of a volume, unless `force` is set."""
 
     node: NodeId
     for_s: Duration = 7200.0
@@ -174,7 +185,8 @@ class MaintainNode(JobRequest):
 
 
 class ReplaceNode(JobRequest):
-    """Moves a node's legs, attachments, standby entries and manager role, and removes it."""
+    """Moves everything off a node (its legs, attachments, standby entries and manager role), and
+    removes it."""
 
     node: NodeId
     successor: str = ""
@@ -182,7 +194,8 @@ class ReplaceNode(JobRequest):
 
 
 class StopCluster(JobRequest):
-    """Takes all volumes offline until all hosts have rebooted, or a node is resumed."""
+    """Takes all volumes offline for a shutdown, until all hosts have rebooted or a node is
+    resumed."""
 
 
 class ResumeNode(ChangeRequest):
@@ -202,21 +215,24 @@ class SetNode(JobRequest):
 
 
 class SetClusterCopies(ChangeRequest):
-    """Sets the default number of copies."""
+    """Sets the default number of copies, for new volumes, shares and stores that ask for 0
+    copies."""
 
     copies: int
     """The number of copies of new volumes, shares and object stores."""
 
 
 class SetClusterTransport(ChangeRequest):
-    """Sets the default transport."""
+    """Sets the default transport. Existing volumes keep theirs."""
 
     transport: Transport
     """The default transport for new volumes. Only `nbd` supports encryption."""
 
 
 class SetUnencryptedTransports(ChangeRequest):
-    """Sets whether the volumes of a cluster with TLS may use transports without encryption."""
+    """Sets whether the volumes of a cluster with TLS may use iSCSI and NVMe/TCP, which are not
+    encrypted. The permission cannot be withdrawn while a volume or the default transport needs
+    it."""
 
     allowed: bool
     """Whether volumes may use `iscsi` and `nvme`, which send their data unencrypted. Volumes over
@@ -224,7 +240,7 @@ class SetUnencryptedTransports(ChangeRequest):
 
 
 class SetClusterCache(ChangeRequest):
-    """Sets the default cache mode."""
+    """Sets the default cache mode. Existing volumes keep theirs."""
 
     cache: CacheMode
     """The cache mode of new volumes. Volumes that cannot use `write-back` fall back to
@@ -239,7 +255,7 @@ class SetCopiesApart(ChangeRequest):
 
 
 class SetStorageTrust(ChangeRequest):
-    """Sets whether hosts with only the storage role are trusted like heads."""
+    """Sets whether hosts with only the storage role may change the cluster, as heads may."""
 
     trusted: bool
     """Whether hosts with only the storage role may change the cluster, and read the secrets in
@@ -247,7 +263,8 @@ class SetStorageTrust(ChangeRequest):
 
 
 class SetCluster(ChangeRequest):
-    """Changes several settings of the cluster, or none if one is refused. Omitted ones stay."""
+    """Changes several settings of the cluster at once, or none if one is refused. Omitted settings
+    stay unchanged. The option `trusted` also needs the polkit action of SetStorageTrust."""
 
     copies_apart: FailureDomain | None = None
     """The failure domain."""
@@ -284,7 +301,8 @@ class SetCluster(ChangeRequest):
 
 
 class SetManagers(JobRequest):
-    """Sets the nodes that run the manager."""
+    """Sets the nodes that run the manager. Three tolerate the loss of one, and five the loss of
+    two."""
 
     managers: tuple[NodeId, ...]
     """The complete set of manager nodes: 1, 3 or 5, including at least one current manager."""
@@ -295,19 +313,20 @@ class RenewCa(ChangeRequest):
 
 
 class CancelJob(ChangeRequest):
-    """Cancels a job."""
+    """Cancels a job, if its operation allows that."""
 
     job: JobId
 
 
 class RemoveNode(ChangeRequest):
-    """Removes a node that is empty, or unreachable and without the only copy of a volume."""
+    """Removes a node that has no disks and no attached volumes. A node that has been unreachable
+    for 30 s is removed with everything on it. Refused if the node has the only copy of a volume."""
 
     node: NodeId
 
 
 class ShowRecovery(UserRequest):
-    """Previews a rebuild of the manager's database from the connected hosts."""
+    """Previews a rebuild of the manager's lost database from the connected hosts."""
 
     ANSWER = views.RecoveryView
     again: bool = False
@@ -315,14 +334,15 @@ class ShowRecovery(UserRequest):
 
 
 class BeginRecovery(UserRequest):
-    """Enters recovery mode although the database is intact, because the other managers are lost,
-    or to add disks that it lacks. The manager makes no decisions until FinishRecovery."""
+    """Enters recovery mode although the database is intact, so that it can be rebuilt: because the
+    other managers are lost, or to add disks that it lacks. The manager makes no decisions until
+    FinishRecovery."""
 
     ANSWER = views.RecoveryView
 
 
 class FinishRecovery(UserRequest):
-    """Rebuilds the manager's database from the connected hosts."""
+    """Rebuilds the manager's database from what the connected hosts and their disks report."""
 
     ANSWER = views.RecoveryView
     without_missing: bool = False
@@ -332,7 +352,9 @@ class FinishRecovery(UserRequest):
 
 
 class SetKey(ChangeRequest):
-    """Names the key of new encrypted volumes. The manager never receives the key itself."""
+    """Names the key of new encrypted volumes. If the cluster has one, only checks that the cluster
+    or a volume uses this key, unless `replace` is set. The manager never receives the key
+    itself."""
 
     key_id: str
     """The key's id, 16 hexadecimal digits."""

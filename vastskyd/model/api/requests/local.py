@@ -6,25 +6,26 @@ from vastskyd.model.cluster.records import Encryption, Role, Transport
 
 
 class ShowLocal(UserRequest):
-    """Returns this host's state without contacting the manager."""
+    """Returns this host's state, disks and attachments, without contacting the manager."""
 
     ANSWER = views.LocalView
 
 
 class Subscribe(UserRequest):
-    """Enables the Changed signal until Unsubscribe, or until the caller disconnects."""
+    """Enables the Changed signal until Unsubscribe is called or the caller disconnects."""
 
     ANSWER = Done
 
 
 class Unsubscribe(UserRequest):
-    """Cancels a subscription."""
+    """Cancels the caller's subscription."""
 
     ANSWER = Done
 
 
 class ListChanges(Paged):
-    """Lists the ranges that differ between two snapshots. Only the volume's head can answer."""
+    """Returns a page of the ranges in which a snapshot differs from an earlier one. Must be called
+    on the volume's head. While a long comparison runs, pages are empty but have a next page."""
 
     ANSWER = views.ChangeList
 
@@ -36,7 +37,8 @@ class ListChanges(Paged):
 
 
 class InitCluster(UserRequest):
-    """Creates a cluster with this host as its first node. Empty options use the configuration."""
+    """Creates a cluster with this host as its first node and manager. Empty options use the
+    configuration."""
 
     ANSWER = views.Initialised
     name: str
@@ -73,7 +75,7 @@ class InitCluster(UserRequest):
 
 
 class JoinCluster(UserRequest):
-    """Joins the cluster that issued `token`. Empty options use the configuration."""
+    """Adds this host to the cluster that issued `token`. Empty options use the configuration."""
 
     ANSWER = views.Initialised
     token: str
@@ -97,7 +99,7 @@ class JoinCluster(UserRequest):
 
 
 class LoadKey(UserRequest):
-    """Stores a key on this head."""
+    """Checks a key as SetKey does, and stores it on this head."""
 
     ANSWER = views.LoadedKey
     key: str
@@ -107,9 +109,9 @@ class LoadKey(UserRequest):
 
 
 class TakeOver(UserRequest):
-    """Makes this standby manager the manager. The caller confirms that the manager's host has been
-    off since `complete_until_s` of a dry run. With `force`, it also lets a manager start that has
-    booted and waits for its standby."""
+    """Makes this standby manager the manager. Make a dry run first, and have a person confirm that
+    the manager's host has been off since the time that it returns in `complete_until`. With
+    `force`, it also starts a manager that has booted and waits for its standby manager."""
 
     ANSWER = views.Takeover
 
@@ -121,8 +123,9 @@ class TakeOver(UserRequest):
 
 
 class FenceNode(UserRequest):
-    """Tests a fence device: switches the other host of the pair off, checks that it has stopped
-    answering, and switches it on again. If it was the manager, this host takes over."""
+    """Tests a fence device: cuts a node's power, checks that the node has stopped answering, and
+    restores the power. Must be called on the other host of the pair, which takes over if the node
+    was the manager."""
 
     ANSWER = views.FenceTest
 

@@ -6,7 +6,8 @@ from vastskyd.model.ids import NodeId
 
 
 class SetStandbyManager(ChangeRequest):
-    """Sets the head that keeps a copy of the only manager's records, and can take over."""
+    """Sets or clears the standby manager of a cluster with two heads: the head that keeps a copy of
+    the only manager's records. It can take over once Status reports its copy as synchronized."""
 
     node: str
     """The other head of a cluster with two heads. API: Empty for none."""
@@ -14,7 +15,8 @@ class SetStandbyManager(ChangeRequest):
 
 class SetFenceDevices(ChangeRequest):
     """Sets the devices that switch the power of the manager or its standby manager. The other host
-    checks them first. A device is used once it has passed FenceNode."""
+    checks them first. A device is used once it has passed the test by Fence. No method returns the
+    devices' options."""
 
     node: NodeId
     devices: tuple[FenceDevice, ...]

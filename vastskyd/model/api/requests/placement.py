@@ -22,7 +22,8 @@ class SetSmartIgnored(ChangeRequest):
 
 
 class SetVolumeClass(JobRequest):
-    """Changes a volume's class, and moves its legs to disks of that class."""
+    """Changes a volume's class, and moves its legs to disks of that class. The job completes when
+    all legs are there."""
 
     volume: str
     disk_class: str
@@ -30,13 +31,15 @@ class SetVolumeClass(JobRequest):
 
 
 class DiscardKeptLegs(ChangeRequest):
-    """Wipes a volume's replaced legs, although their replacements are not in sync yet."""
+    """Wipes a volume's replaced legs, which are otherwise kept until their replacements are in
+    sync."""
 
     volume: str
 
 
 class SalvageVolume(JobRequest):
-    """Copies a volume's lost blocks from its kept replicas."""
+    """Copies a volume's lost blocks from its kept replicas. The warnings of a dry run name their
+    disks, and say since when they may be stale. The job fails if blocks remain lost."""
 
     volume: str
     source: str = ""
@@ -53,17 +56,18 @@ class SetLocalCopy(ChangeRequest):
 
 
 class Rebalance(JobRequest):
-    """Moves legs from full disks to empty ones, and into the class of their volume."""
+    """Moves legs from full disks to empty ones, and into the class of their volume. Returns the
+    running job if there is one."""
 
 
 class PlanRebalance(UserRequest):
-    """Reports what rebalancing would move."""
+    """Estimates what Rebalance would move."""
 
     ANSWER = views.RebalancePlan
 
 
 class CreatePolicy(ChangeRequest):
-    """Creates a policy for new volumes."""
+    """Creates or replaces a policy for new volumes."""
 
     policy: VolumePolicy
     """The policy. Only its name is required."""
@@ -72,13 +76,13 @@ class CreatePolicy(ChangeRequest):
 
 
 class DeletePolicy(ChangeRequest):
-    """Deletes a policy."""
+    """Deletes a policy. Volumes keep their settings."""
 
     name: str
     """The policy's name."""
 
 
 class ListPolicies(UserRequest):
-    """Lists the policies."""
+    """Returns the policies, by precedence."""
 
     ANSWER = views.PolicyList

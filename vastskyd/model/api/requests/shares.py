@@ -9,7 +9,7 @@ from vastskyd.model.ids import NodeId
 
 
 class ListShares(Paged):
-    """Lists shares by name."""
+    """Returns a page of the shares, ordered by name, or one share."""
 
     ANSWER = views.ShareList
 
@@ -25,7 +25,7 @@ class NewShare(JobRequest, kw_only=True):
     All of the share's heads need an interface in that network."""
     check_address: bool = False
     """Refuse a new address with `AddressInUse` if another machine answers for it. Without this, the
-    request succeeds with a warning. An older leader ignores it."""
+    request succeeds with a warning."""
     nfs: tuple[NfsAccess, ...] = ()
     """The networks that may mount the share over NFS. API: Each has `network`, and optionally
     `read_only`, `root_squash`, `all_squash` and `insecure`."""
@@ -53,7 +53,8 @@ class NewShare(JobRequest, kw_only=True):
 
 
 class CreateShare(NewShare):
-    """Creates a volume with an ext4 file system, and shares it."""
+    """Creates a volume with an ext4 file system, and serves it over NFS, SMB or both. The job
+    completes when clients can mount it."""
 
     name: str
     """The name of the share and of its volume."""
@@ -80,13 +81,15 @@ class CreateShare(NewShare):
 
 
 class ShareVolume(NewShare):
-    """Shares a volume that has a file system, and attaches it if necessary."""
+    """Shares the directory `files` of a volume's existing file system, and attaches the volume if
+    necessary. The job completes when clients can mount it."""
 
     volume: str
 
 
 class SetShare(JobRequest):
-    """Changes a share. Omitted settings stay unchanged."""
+    """Changes a share. Omitted settings stay unchanged. The job completes when its head has applied
+    the change."""
 
     volume: str
     nfs: tuple[NfsAccess, ...] | None = None
@@ -101,7 +104,7 @@ class SetShare(JobRequest):
     """A new floating IP address with its prefix length. Clients must mount the share again."""
     check_address: bool = False
     """Refuse a new address with `AddressInUse` if another machine answers for it. Without this, the
-    request succeeds with a warning. An older leader ignores it."""
+    request succeeds with a warning."""
     gateway: str | None = None
     """The router for clients in other networks; empty for the head's gateway in that network."""
     standby: tuple[NodeId, ...] | None = None
@@ -118,13 +121,14 @@ class SetShare(JobRequest):
 
 
 class UnshareVolume(ChangeRequest):
-    """Removes a share and its users, and keeps its volume."""
+    """Removes a share and its users, disconnecting any clients. The volume stays."""
 
     volume: str
 
 
 class DeleteShare(JobRequest):
-    """Removes a share, and detaches and deletes its volume."""
+    """Removes a share, disconnecting any clients, and detaches and deletes its volume with its
+    data."""
 
     volume: str
 
@@ -144,7 +148,7 @@ class PasswordRequest(JobRequest):
 
 
 class AddShareUser(PasswordRequest):
-    """Adds an SMB user to a share."""
+    """Adds an SMB user to a share. The job completes when the user can log in."""
 
     uid: int | None = None
     """The numeric owner of the user's files, as NFS clients see it. API: Omit it for a number that
@@ -154,7 +158,7 @@ class AddShareUser(PasswordRequest):
 
 
 class SetSharePassword(PasswordRequest):
-    """Changes the password of a share's user."""
+    """Changes the password of a share's SMB user."""
 
 
 class RemoveShareUser(JobRequest):
@@ -181,8 +185,9 @@ class SessionRequest(UserRequest):
 
 
 class ListShareSessions(SessionRequest):
-    """Lists SMB sessions and their open files."""
+    """Returns a share's SMB sessions and their open files."""
 
 
 class EndShareSessions(SessionRequest):
-    """Closes the connections of SMB sessions, and returns these. It needs a selection."""
+    """Closes the connections of the selected SMB sessions, and returns the sessions that have
+    ended. At least one option is required."""

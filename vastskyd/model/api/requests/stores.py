@@ -8,7 +8,7 @@ from vastskyd.model.record import PointInTime
 
 
 class ListStores(Paged):
-    """Lists object stores by name."""
+    """Returns a page of the object stores, ordered by name, or one store."""
 
     ANSWER = views.StoreList
 
@@ -36,7 +36,7 @@ class NewStore(OnHeads, kw_only=True):
     The store's heads need an interface in that network."""
     check_address: bool = False
     """Refuse a new address with `AddressInUse` if another machine answers for it. Without this, the
-    request succeeds with a warning. An older leader ignores it."""
+    request succeeds with a warning."""
     index_url: str = ""
     """The postgresql:// URL of a database to use as the index, instead of a volume."""
     locations: int = 1
@@ -50,7 +50,8 @@ class NewStore(OnHeads, kw_only=True):
 
 
 class CreateStore(NewStore, kw_only=True):
-    """Creates an object store with its index and its first set. The job ends when S3 answers."""
+    """Creates an object store with its index and its first set, but without access keys. The job
+    completes when S3 answers."""
 
     size_bytes: int
     """The size of the set's volume: at least 128 MiB, rounded up to a whole MiB."""
@@ -64,7 +65,7 @@ class CreateStore(NewStore, kw_only=True):
 
 class AdoptStore(NewStore, kw_only=True):
     """Starts an object store on restored or cloned volumes, which must be detached and are renamed.
-    It has a new CA and no keys."""
+    The store has a new CA and no access keys. The job completes when S3 answers."""
 
     index: str = ""
     """The volume that has the index. API: Empty with `index_url`."""
@@ -83,13 +84,14 @@ class StoreRequest(JobRequest):
 
 
 class SetStore(StoreRequest):
-    """Changes an object store. Omitted settings stay unchanged."""
+    """Changes an object store. Omitted settings stay unchanged. The job completes when its gateways
+    have applied the change."""
 
     address: str = ""
     """A new floating IP address with its prefix length."""
     check_address: bool = False
     """Refuse a new address with `AddressInUse` if another machine answers for it. Without this, the
-    request succeeds with a warning. An older leader ignores it."""
+    request succeeds with a warning."""
     dns_names: tuple[str, ...] | None = None
     """Replace the DNS names in the TLS certificate."""
     locations: int | None = None
@@ -112,7 +114,8 @@ class DeleteStore(StoreRequest):
 
 
 class AddStoreKey(StoreRequest):
-    """Adds an S3 access key. The job ends when all running gateways accept it."""
+    """Adds an S3 access key, whose id and secret the caller generates. The job completes when all
+    running gateways accept it."""
 
     name: str
     """The key's name, such as that of its user."""
@@ -132,14 +135,15 @@ class AddStoreKey(StoreRequest):
 
 
 class RemoveStoreKey(StoreRequest):
-    """Removes an S3 access key. The job ends when all running gateways refuse it."""
+    """Removes an S3 access key. The job completes when all running gateways refuse it."""
 
     name: str
     """The key's name or id."""
 
 
 class AddStoreSet(OnHeads, kw_only=True):
-    """Adds a set to an object store. Existing files are not moved."""
+    """Adds a set on a new volume to an object store. Existing files are not moved. The job
+    completes when the set accepts files."""
 
     store: str
     """The store's name or id."""
@@ -154,7 +158,7 @@ class AddStoreSet(OnHeads, kw_only=True):
 
 
 class SetStoreWeight(StoreRequest):
-    """Changes the weight of a set. This also stops its removal."""
+    """Changes a set's weight, which is its share of new files, and stops its removal."""
 
     set_id: int
     """The set's id."""
@@ -163,7 +167,7 @@ class SetStoreWeight(StoreRequest):
 
 
 class RemoveStoreSet(StoreRequest):
-    """Moves the files of a set to the other sets, and then deletes its volume."""
+    """Moves a set's files to the other sets, and then deletes its volume."""
 
     set_id: int
     """The set's id."""
@@ -172,7 +176,7 @@ class RemoveStoreSet(StoreRequest):
 
 
 class SetStoreSpread(StoreRequest):
-    """Turns the SpreadOSD API of an object store on or off. It has no authentication."""
+    """Turns the SpreadOSD API of an object store on or off. That API has no authentication."""
 
     bucket: str = ""
     """The bucket to serve. API: Empty turns the API off."""
@@ -187,7 +191,7 @@ class SetStoreSpread(StoreRequest):
 
 
 class LocateObject(UserRequest):
-    """Lists the versions of an object, and where their data is stored."""
+    """Returns the versions of an object, with the sets and nodes that store them."""
 
     ANSWER = views.ObjectVersionList
 
@@ -200,7 +204,7 @@ class LocateObject(UserRequest):
 
 
 class ShowStoreStatistics(UserRequest):
-    """Reads the counters of an object store from its gateways."""
+    """Returns the counters of an object store's gateways, and the contents of its sets."""
 
     ANSWER = views.StoreStatistics
 

@@ -18,7 +18,7 @@ class VolumeOrder(StrEnum):
 
 
 class ListVolumes(Paged):
-    """Lists volumes."""
+    """Returns a page of the volumes, or one volume."""
 
     ANSWER = views.VolumeList
     volume: str = ""
@@ -53,7 +53,7 @@ class ListVolumes(Paged):
 
 
 class ListVolumeNames(Paged):
-    """Lists the names and sizes of volumes."""
+    """Returns a page of the volumes' names and sizes. Much faster than ListVolumes."""
 
     ANSWER = views.VolumeNames
 
@@ -72,7 +72,7 @@ class LoadOrder(StrEnum):
 
 
 class ShowLoad(UserRequest):
-    """Measures the load of all volumes, disks and nodes."""
+    """Measures the I/O load of all volumes, disks and nodes for one second."""
 
     ANSWER = views.ClusterLoad
 
@@ -81,7 +81,7 @@ class ShowLoad(UserRequest):
 
 
 class CountVolumes(UserRequest):
-    """Counts volumes by state."""
+    """Returns the numbers of all, unhealthy, attached and detached volumes."""
 
     ANSWER = views.VolumeCounts
 

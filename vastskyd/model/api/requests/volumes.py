@@ -11,7 +11,7 @@ SNAPSHOTS_KEPT = 24
 
 
 class CreateVolume(JobRequest):
-    """Creates a volume."""
+    """Creates a volume. The job completes when the volume can be attached."""
 
     name: str
     """The volume's name. Its device will be `/dev/vastsky/NAME`."""
@@ -64,7 +64,8 @@ class CreateVolume(JobRequest):
 
 
 class RenameVolume(ChangeRequest):
-    """Renames a volume online. Its device is renamed within seconds."""
+    """Renames a volume online. Its device is renamed within seconds. Object paths that contain the
+    name change too."""
 
     volume: str
     name: str
@@ -72,7 +73,9 @@ class RenameVolume(ChangeRequest):
 
 
 class GrowVolume(JobRequest):
-    """Grows a volume online. The job completes when the device has the new size."""
+    """Grows a volume online. The job completes when the device has the new size. A file system on
+    it must be resized separately. A repeated call succeeds, or returns the running job. A clone
+    grows once it has been copied."""
 
     volume: str
     size_bytes: int
@@ -80,7 +83,7 @@ class GrowVolume(JobRequest):
 
 
 class SetLabels(ChangeRequest):
-    """Adds, replaces and removes labels of a volume."""
+    """Removes labels of a volume, and then adds or replaces labels."""
 
     volume: str
     add: tuple[str, ...]
@@ -99,7 +102,8 @@ class SetForGuest(ChangeRequest):
 
 
 class SetCopies(JobRequest):
-    """Changes the number of copies online, superseding a change in progress."""
+    """Changes the number of copies online, superseding a change in progress. The job completes when
+    all copies are in sync."""
 
     volume: str
     copies: int
@@ -107,7 +111,8 @@ class SetCopies(JobRequest):
 
 
 class SetLayout(JobRequest):
-    """Converts a volume to another layout online, superseding a change in progress."""
+    """Converts a volume to another layout or number of legs online, segment by segment, superseding
+    a change in progress."""
 
     volume: str
     layout: Layout
@@ -122,8 +127,8 @@ class SetLayout(JobRequest):
 
 
 class CreateSnapshot(JobRequest):
-    """Creates a snapshot, also of the volume's followers at the same instant. A volume's first
-    snapshot allocates space for later writes."""
+    """Creates a snapshot of a volume, which may be in use, and of its followers at the same
+    instant. A volume's first snapshot allocates space for later writes."""
 
     volume: str
     name: str = ""
@@ -135,7 +140,7 @@ class CreateSnapshot(JobRequest):
 
 
 class CreateSnapshotGroup(JobRequest):
-    """Creates snapshots of several volumes at one instant: either all of them, or none."""
+    """Creates snapshots of several volumes at one instant. If the job fails, none is kept."""
 
     volumes: tuple[str, ...]
     """Up to 32 volumes, including their followers. The attached ones must have the same head."""
@@ -184,7 +189,9 @@ class DetachSnapshot(JobRequest):
 
 
 class CloneVolume(JobRequest):
-    """Clones a volume or snapshot. The job completes when the clone is independent of it."""
+    """Clones a volume or one of its snapshots. The clone is usable on any head once its property
+    ClonePending is false. The job completes when the data has been copied, and the clone is
+    independent of its source."""
 
     volume: str
     name: str
@@ -214,13 +221,15 @@ class CloneVolume(JobRequest):
 
 
 class CompactVolume(JobRequest):
-    """Replaces a volume by a copy without unused space. The job's subject is its new id."""
+    """Frees the unused space of a detached volume without snapshots, by replacing it with a copy.
+    The volume gets a new id, which is the job's subject, and can be attached once ClonePending is
+    false."""
 
     volume: str
 
 
 class SetSnapshotSchedule(ChangeRequest):
-    """Sets a volume's snapshot schedule."""
+    """Sets the interval and retention of a volume's scheduled snapshots."""
 
     volume: str
     every_s: Duration
@@ -265,7 +274,8 @@ class SetProtected(ChangeRequest):
 
 
 class ServeVolume(ChangeRequest):
-    """Exports a volume over iSCSI, or changes its export. The CHAP credentials never change."""
+    """Exports a volume over iSCSI to machines outside the cluster, or changes its export. The CHAP
+    credentials never change."""
 
     ANSWER = views.ServedAt
     volume: str
@@ -279,11 +289,12 @@ class ServeVolume(ChangeRequest):
     """Remove the floating address, so that initiators use the head's own addresses."""
     check_address: bool = False
     """Refuse a new address with `AddressInUse` if another machine answers for it. Without this, the
-    request succeeds with a warning. An older leader ignores it."""
+    request succeeds with a warning."""
 
 
 class ServeMount(ChangeRequest):
-    """Mounts a volume on its head and runs services there, or changes these settings."""
+    """Mounts a volume on its head, with services and an address that follow it, or changes these
+    settings."""
 
     volume: str
     units: tuple[str, ...] = ()
@@ -300,7 +311,7 @@ class ServeMount(ChangeRequest):
     """Remove the floating address and the gateway, so that the units use the head's network."""
     check_address: bool = False
     """Refuse a new address with `AddressInUse` if another machine answers for it. Without this, the
-    request succeeds with a warning. An older leader ignores it."""
+    request succeeds with a warning."""
     gateway: str | None = None
     """The default gateway of the floating address; empty for the head's gateway in that network.
     API: Omit it to keep the current one."""
@@ -330,13 +341,15 @@ class ServeMount(ChangeRequest):
 
 
 class StopServing(ChangeRequest):
-    """Stops a volume's iSCSI export, or stops its services and unmounts it."""
+    """Stops a volume's iSCSI export, or stops its services and unmounts it. Any clients are
+    disconnected."""
 
     volume: str
 
 
 class SetStandby(ChangeRequest):
-    """Sets a volume's standby heads. Without any, the volume waits for its head to return."""
+    """Sets a volume's standby heads. An empty list disables failover: the volume then waits for its
+    head to return."""
 
     volume: str
     heads: tuple[NodeId, ...]
@@ -344,7 +357,8 @@ class SetStandby(ChangeRequest):
 
 
 class SetFollow(ChangeRequest):
-    """Makes a volume follow a main volume, or independent again."""
+    """Makes a volume follow a main volume, or independent again. The caller needs the permission
+    for the volume, and for its present and its new main volume."""
 
     volume: str
     main: str
@@ -357,7 +371,9 @@ class SetFollow(ChangeRequest):
 
 
 class SetVolume(JobRequest):
-    """Changes several settings of a volume, or none if one is refused. Omitted ones stay."""
+    """Changes several settings of a volume at once, or none if one is refused. Omitted settings
+    stay unchanged. The job is that of SetCopies, SetLayout or SetClass; without such a change it is
+    done at once."""
 
     volume: str
     for_guest: bool | None = None
@@ -429,7 +445,7 @@ class SetVolume(JobRequest):
 
 
 class DeleteVolume(JobRequest):
-    """Deletes a detached volume."""
+    """Deletes a volume with its data and its snapshots. The volume must be detached."""
 
     volume: str
     when_unused: bool = False
@@ -438,7 +454,8 @@ class DeleteVolume(JobRequest):
 
 
 class AttachVolume(JobRequest):
-    """Attaches a volume."""
+    """Attaches a volume to a head, where it gets a device. If it is attached to an unreachable
+    head, that head is fenced first."""
 
     volume: str
     head: NodeId
@@ -454,7 +471,8 @@ class AttachVolume(JobRequest):
 
 
 class MoveVolume(JobRequest):
-    """Moves a served, shared or idle volume to another head. Its clients wait meanwhile."""
+    """Moves a served, shared or idle volume to another head, or back if that fails. Its clients
+    wait meanwhile."""
 
     volume: str
     head: NodeId
@@ -462,7 +480,8 @@ class MoveVolume(JobRequest):
 
 
 class FailoverVolume(JobRequest):
-    """Fences a volume's head, even if it is healthy, and attaches the volume elsewhere."""
+    """Fences a volume's head, even if it is healthy, and attaches the volume to another head at
+    once."""
 
     volume: str
     head: str = ""
@@ -470,7 +489,8 @@ class FailoverVolume(JobRequest):
 
 
 class ScrubVolume(JobRequest):
-    """Verifies a volume's copies or parity. Copies that differ are repaired from the majority."""
+    """Verifies the copies or the parity of an attached volume. Copies that differ are repaired from
+    the majority."""
 
     volume: str
     rewrite_parity: bool = False
@@ -481,7 +501,7 @@ class ScrubVolume(JobRequest):
 
 
 class DetachVolume(JobRequest):
-    """Detaches a volume. The job fails if the volume is in use."""
+    """Detaches a volume from its head. The job fails if the volume is in use there."""
 
     volume: str
     head: str = ""
@@ -490,7 +510,7 @@ class DetachVolume(JobRequest):
 
 
 class ExplainPlacement(UserRequest):
-    """Reports whether a volume would fit, with a reason for each disk."""
+    """Reports whether a volume of this size would fit, with the reason for each disk."""
 
     ANSWER = views.Placement
     size_bytes: int

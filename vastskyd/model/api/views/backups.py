@@ -79,7 +79,7 @@ class VolumeBackup(Record):
     suspect: bool = False
     """Whether it may have wrong data, because a scrub or comparison has found differences since."""
     labels: tuple[str, ...] = ()
-    """The volume's labels at the time; empty if its head or manager was older than 0.9.0."""
+    """The volume's labels at the time; empty if the backup does not record them."""
     follows: str = ""
     """The identity of the main volume with which it was backed up; empty if there was none."""
     followers: tuple[str, ...] = ()

@@ -46,7 +46,7 @@ class Problem(Record):
     rebuild_start_s: PointInTime = 0.0
     """For an unreachable node: when its legs start, or started, to be rebuilt; else 0."""
     reached_by: str | None = None
-    """For an unreachable node: a host that still reaches it, or empty. Absent before 0.6.0."""
+    """For an unreachable node: a host that still reaches it, or empty."""
     cause: str = ""
     """An opaque value that events and problems of one kind share if they have the same cause;
     empty if that is unknown."""
@@ -205,7 +205,7 @@ class ClusterStatus(Record):
     """The sum of the volumes' usable sizes, including the unallocated part of thin volumes."""
     tolerated_failures: int | None = None
     """How many more storage hosts may fail before a volume loses data. Volumes with a single copy
-    are not counted; none if there are no others, or if the manager runs an older release."""
+    are not counted; none if there are no others."""
     default_cache: CacheMode = CacheMode.WRITE_THROUGH
     """The cache mode of new volumes."""
     key_id: str = ""
@@ -229,8 +229,7 @@ class ClusterStatus(Record):
     volumes_over_nvme: int = 0
     """The same for `nvme`."""
     service_states: ServiceStates | None = None
-    """The served volumes by state; none if the manager has lost its database, or runs an older
-    release."""
+    """The served volumes by state; none if the manager has lost its database."""
     standby_manager: str = ""
     """The head that can take over from the only manager; empty if there is none."""
     standby_copy: str = ""

@@ -110,7 +110,7 @@ class VolumeCopy(Record):
     since_content: str = ""
     """The `content` of that snapshot."""
     sector_bytes: int = 0
-    """The volume's logical sector size; 0 if unknown, as in streams of release 0.3.0."""
+    """The volume's logical sector size; 0 if the stream does not record it."""
     decrypted: bool = False
     """Whether the volume is encrypted. The stream is not."""
 
@@ -275,8 +275,7 @@ class VolumeView(Record):
     raw_bytes: int = 0
     """The space that the volume occupies on the disks, including journals; 0 if unknown."""
     tolerated_failures: int | None = None
-    """How many more storage hosts may fail without loss of data; none if the manager runs an older
-    release."""
+    """How many more storage hosts may fail without loss of data."""
     clone_pending: bool = False
     """Whether the volume is a clone whose snapshot does not exist yet. It may then still include
     later writes to its source. Also true while a thin clone or a compaction is being prepared."""
@@ -408,7 +407,7 @@ class VolumeCounts(Record):
     detached: int
     """The number that are detached."""
     served: int = 0
-    """The number that are served; 0 if the manager runs an older release."""
+    """The number that are served."""
 
 
 class Load(Record):
