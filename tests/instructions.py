@@ -1,6 +1,6 @@
 """Measures work in Python instructions, which unlike time do not depend on the machine's load.
 
-Python 3.15 can count 30 % more than 3.11 for the same code. Limits must suit both.
+The count for the same code differs between versions of Python. Limits must suit all of them.
 """
 
 import sys
@@ -16,7 +16,6 @@ class Instructions:
         self._previous = sys.gettrace()
 
     def __enter__(self) -> Self:
-        sys._getframe().f_trace_opcodes = True  # Python 3.12 needs this before settrace
         sys.settrace(self._enter_frame)
         return self
 

@@ -25,7 +25,7 @@ BuildArch:      noarch
 BuildRequires:  gettext
 BuildRequires:  go-md2man
 BuildRequires:  mkdocs >= 1.4
-BuildRequires:  python3 >= 3.11
+BuildRequires:  python3 >= 3.13
 BuildRequires:  systemd-rpm-macros
 
 Requires:       bash
@@ -152,9 +152,9 @@ volumes when the guest starts or migrates, and detaches them when it stops.
 
 %package -n python3-vastskyd
 Summary:        Cluster block storage: the Python modules
-Requires:       python3 >= 3.11
+Requires:       python3 >= 3.13
 Requires:       python3dist(click) >= 8.1
-Requires:       python3dist(cryptography) >= 41
+Requires:       python3dist(cryptography) >= 43
 Requires:       python3dist(dbus-next) = 0.2.3
 Requires:       python3dist(jeepney) >= 0.8
 Requires:       python3dist(msgspec) >= 0.19
@@ -167,7 +167,7 @@ Requires(preun): findutils
 Provides:       python-vastskyd = %{version}-%{release}
 Provides:       python3dist(vastskyd) = %{dist_version}
 %{lua:
-for minor = 11, 15 do
+for minor = 13, 15 do
     print(rpm.expand("Provides: python3." .. minor .. "-vastskyd = %{version}-%{release}") .. "\n")
     print(rpm.expand("Provides: python3." .. minor .. "dist(vastskyd) = %{dist_version}") .. "\n")
 end}
@@ -226,7 +226,8 @@ install -d %{buildroot}%{_docdir}/%{name}/metrics
 ln -s ../reference/metrics/alerts.yaml ../reference/metrics/dashboard.json %{buildroot}%{_docdir}/%{name}/metrics
 
 %check
-python3 -m compileall -q vastskyd
+# ./run rpm names another Python, because Debian 12's cannot compile the modules.
+%{?check_python}%{!?check_python:python3} -m compileall -q vastskyd
 
 # Only vastskyd itself is enabled and, after an upgrade, restarted: the export units are the data
 # path. File triggers reload systemd, but none loads modules or applies new udev rules. Removal, but

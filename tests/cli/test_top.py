@@ -5,7 +5,6 @@ import re
 import signal
 from dataclasses import dataclass
 from itertools import pairwise
-from typing import TypeVar
 
 import msgspec
 import pytest
@@ -34,8 +33,6 @@ from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.errors import UnreachableError
 from vastskyd.model.ids import DiskId, JobId, NodeId
 from vastskyd.model.record import Record
-
-T = TypeVar("T", bound=Record)
 
 
 def sample(time_s: float = 0.0, *jobs: Job, **other: object) -> Sample:
@@ -151,7 +148,9 @@ TEXTS = st.text("AB C/:\u540d\u0301\t\x1b", max_size=120)  # wide, combining and
 HEALTHS = ("redundant", "rebuilding", "degraded", "stalled", "unavailable", "unknown")
 
 
-def views(one: T, by: str, **members: st.SearchStrategy[object]) -> st.SearchStrategy[list[T]]:
+def views[T: Record](
+    one: T, by: str, **members: st.SearchStrategy[object]
+) -> st.SearchStrategy[list[T]]:
     many = st.builds(msgspec.structs.replace, st.just(one), **members)
     return st.lists(many, max_size=8, unique_by=lambda each: getattr(each, by)[-6:])
 

@@ -10,13 +10,11 @@ import subprocess
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
 from tests.requirements import require_program
-
-T = TypeVar("T")
 
 LIMIT_S = 120.0  # for a busy machine
 POLL_S = 0.2
@@ -163,7 +161,7 @@ class Browser:
                 return found
         pytest.fail(f"not within {LIMIT_S:g} s: {what}\nthe page:\n{self.text()}")
 
-    def until(self, what: str, condition: Callable[[], T]) -> T:
+    def until[T](self, what: str, condition: Callable[[], T]) -> T:
         """Polls a condition outside the page, and returns its first truthy result."""
         deadline_s = time.monotonic() + LIMIT_S
         while time.monotonic() < deadline_s:

@@ -3,7 +3,6 @@
 import asyncio
 import contextlib
 from collections.abc import Callable
-from typing import TypeVar
 
 import msgspec
 
@@ -20,8 +19,6 @@ from vastskyd.model.errors import ConflictError, FailedError, NotFoundError, Vas
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.record import Record
 from vastskyd.model.units import GIB, MIB
-
-T = TypeVar("T")
 
 REDUNDANT = msgspec.structs.replace(
     fake_cluster.VOLUMES[0], health="redundant", message="", scrubbed=None
@@ -170,7 +167,7 @@ def _is_named(wanted: str, *names: str) -> bool:
     return not wanted or wanted in map(clean_text, names)
 
 
-def _found(found: tuple[T, ...], name: str) -> tuple[T, ...]:
+def _found[T](found: tuple[T, ...], name: str) -> tuple[T, ...]:
     if name and not found:
         raise NotFoundError(f"there is no {name}")
     return found[:1] if name else found

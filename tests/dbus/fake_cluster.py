@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import Callable
-from typing import TypeVar
 
 import msgspec
 
@@ -30,8 +29,6 @@ from vastskyd.model.cluster.smart import SmartHealth
 from vastskyd.model.errors import NotFoundError
 from vastskyd.model.ids import ClusterId, DiskId, JobId, NodeId, VolumeId
 from vastskyd.model.record import Record
-
-T = TypeVar("T")
 
 GIB = 1024**3
 PAGE_MAX = 500
@@ -549,7 +546,7 @@ class FakeCluster:
         self.touched.clear()
 
 
-def _found(
+def _found[T](
     records: tuple[T, ...], what: str, name: str, names: Callable[[T], tuple[str, ...]]
 ) -> tuple[T, ...]:
     found = tuple(each for each in records if not name or name in names(each))

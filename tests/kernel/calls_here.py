@@ -1,13 +1,10 @@
 """Runs kernel calls in the test's own process."""
 
 from collections.abc import Callable
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
 class CallsHere:
-    async def call(
+    async def call[T](
         self, act: Callable[[], T], timeout_s: float, what: str, *, exclusive_key: str = ""
     ) -> T:
         return act()

@@ -102,7 +102,7 @@ class Scraper:
         self.statistics = Statistics()
         self.endpoint = Endpoint(self._families)
 
-    def _families(self) -> AsyncGenerator[Family, None]:
+    def _families(self) -> AsyncGenerator[Family]:
         member = self._cluster.members[self._host]
         return MetricsSource(lambda: member, self.statistics).families()
 

@@ -23,7 +23,7 @@ SIZE = Metric("vastsky_disk_size_bytes", "The disk's size", ("disk",))
 READS = Metric("vastsky_disk_reads_completed_total", "Reads that were answered", ("disk",))
 
 
-async def odd_disk() -> AsyncGenerator[Family, None]:
+async def odd_disk() -> AsyncGenerator[Family]:
     yield Family(SIZE, [((ODD,), 2**60)])
     yield Family(READS, [((ODD,), 7)])
 
@@ -41,7 +41,7 @@ def test_user_text_is_escaped_in_both_formats() -> None:
 async def test_listener_follows_the_configuration() -> None:
     port, asked = free_port(), []
 
-    async def families() -> AsyncGenerator[Family, None]:
+    async def families() -> AsyncGenerator[Family]:
         asked.append(True)
         yield Family(SIZE, [(("sda",), 1)])
 

@@ -146,7 +146,7 @@ def test_other_packages_can_require_the_modules(rpms: tuple[Path, ...]) -> None:
     (rpm,) = (each for each in rpms if each.name.startswith("python3-vastskyd"))
     provided = tool("rpm", "--query", "--provides", "--package", rpm).splitlines()
     version = re.sub(r"(\.0)+$", "", __version__)
-    for python in ("python3", "python3.11", f"python{sysconfig.get_python_version()}"):
+    for python in ("python3", "python3.13", f"python{sysconfig.get_python_version()}"):
         assert f"{python}dist(vastskyd) = {version}" in provided
         assert f"{python}-vastskyd = {__version__}-1" in provided
 

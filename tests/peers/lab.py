@@ -8,7 +8,7 @@ import time
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 from msgspec.structs import replace
@@ -29,8 +29,6 @@ from vastskyd.peers.hello import Identity
 from vastskyd.peers.hub import HubOptions, PeerHub
 from vastskyd.peers.limits import WireLimits
 from vastskyd.peers.tls import NodeTls, unverified_context
-
-T = TypeVar("T")
 
 CLUSTER = ClusterId("c0ffee00c0ffee00")
 NOW_S = time.time()
@@ -56,7 +54,7 @@ QUICK = WireLimits(
 )
 
 
-async def soon(work: Awaitable[T]) -> T:
+async def soon[T](work: Awaitable[T]) -> T:
     return await asyncio.wait_for(work, BOUND_S)
 
 

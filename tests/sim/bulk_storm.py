@@ -4,7 +4,6 @@ import asyncio
 import contextlib
 import random
 from collections.abc import Sequence
-from typing import TypeVar
 
 import msgspec
 
@@ -19,8 +18,6 @@ from vastskyd.model.errors import VastskyError
 from vastskyd.model.record import Record
 from vastskyd.simulator.kernel.disks import FAILING, WELL
 
-T = TypeVar("T")
-
 STEPS_S = (5.0, 300.0, 3600.0, 3 * 86_400.0)
 # The requests that need no bookkeeping by the programs that verify the data.
 _FOR_ALL_VOLUMES = (
@@ -34,7 +31,7 @@ _FOR_ALL_VOLUMES = (
 )
 
 
-def several(rng: random.Random, objects: Sequence[T]) -> list[T]:
+def several[T](rng: random.Random, objects: Sequence[T]) -> list[T]:
     return rng.sample(objects, rng.randint(min(2, len(objects)), len(objects)))
 
 

@@ -10,7 +10,7 @@ import math
 import random
 from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -61,8 +61,6 @@ from vastskyd.simulator.kernel.devicemapper.pool import ThinTable
 from vastskyd.simulator.kernel.disks import FakeMedia
 from vastskyd.simulator.kernel.nbd import NbdBlock
 from vastskyd.simulator.world import PLAIN_HARDWARE, Hardware, World
-
-T = TypeVar("T")
 
 LEG_TIMEOUT_S = 3.0
 REBUILD_DELAY_S = 40.0
@@ -488,7 +486,7 @@ class SimCluster(DaemonCluster):
             if disk.id in known
         )
 
-    def spawn(self, coro: Coroutine[Any, Any, T]) -> "asyncio.Task[T]":
+    def spawn[T](self, coro: Coroutine[Any, Any, T]) -> "asyncio.Task[T]":
         return self.world.spawn(coro)
 
     def available(self, name: str) -> bool:

@@ -15,7 +15,7 @@ import contextlib
 import math
 from collections import Counter
 from collections.abc import Callable, Coroutine, Iterator
-from typing import Any, TypeVar
+from typing import Any
 from unittest.mock import patch
 
 from vastskyd.manager.service import Manager
@@ -30,7 +30,6 @@ from vastskyd.simulator.kernel.host import FakeHost
 from vastskyd.simulator.network import FakeNetwork
 from vastskyd.simulator.world import World
 
-T = TypeVar("T")
 # A piece of work, and whether a schedule may have asked for it.
 _Start = tuple[str, bool]
 
@@ -83,7 +82,7 @@ def disturb() -> None:
     _watches[-1]._disturb()
 
 
-async def watched(main: Coroutine[Any, Any, T]) -> T:
+async def watched[T](main: Coroutine[Any, Any, T]) -> T:
     """Awaits `main`, and cancels it at the first finding: a loop can take minutes of CPU time."""
     watch = _Watch()
     try:

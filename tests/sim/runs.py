@@ -3,15 +3,13 @@
 import functools
 import inspect
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from tests.sim import full_pass, host_passes, liveness
 from vastskyd.simulator import loop
 
-T = TypeVar("T")
 
-
-def run(main: Coroutine[Any, Any, T], limit_s: float = loop.VIRTUAL_TIME_MAX_S) -> T:
+def run[T](main: Coroutine[Any, Any, T], limit_s: float = loop.VIRTUAL_TIME_MAX_S) -> T:
     with full_pass.compared(), host_passes.compared():
         return loop.run(liveness.watched(main), limit_s)
 

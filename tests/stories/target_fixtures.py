@@ -12,7 +12,6 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from contextvars import ContextVar
 from pathlib import Path
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -29,15 +28,13 @@ from vastskyd.transports.served.target import ServedVolumes
 from vastskyd.transports.served.units.polled_units import INVOCATIONS
 from vastskyd.transports.served.units.systemd import Systemd
 
-T = TypeVar("T")
-
 _HEAD: ContextVar[Head] = ContextVar("head")
 # EXT4_IOC_SHUTDOWN, which is also XFS_IOC_GOINGDOWN, with NOLOGFLUSH.
 _SHUTDOWN, _WITHOUT_FLUSH = 0x8004587D, struct.pack("I", 2)
 _HELD = "mounted elsewhere"
 
 
-async def on_head(head: Head, call: Awaitable[T]) -> T:
+async def on_head[T](head: Head, call: Awaitable[T]) -> T:
     """Makes `run_on_head` run the call's commands on this head."""
     _HEAD.set(head)
     return await call
@@ -166,7 +163,7 @@ class RealTarget(FakeVolumeTarget):
             )
         return self._served_volumes
 
-    async def _on_head(self, call: Awaitable[T]) -> T:
+    async def _on_head[T](self, call: Awaitable[T]) -> T:
         return await on_head(self._head, call)
 
     async def served(self):

@@ -60,7 +60,7 @@ def test_cost_in_a_cluster_covers_all_its_parts(tmp_path, monkeypatch):
 
     require_history("0.7.0")
     processes = []
-    monkeypatch.setattr(os, "sched_getaffinity", lambda _: range(8))
+    monkeypatch.setattr(os, "process_cpu_count", lambda: 8)
     monkeypatch.setattr(cluster, "cpu_s", cpu_s)
     rows = cluster.costs(tmp_path, "0.7.0", [load.Workload("large", 2**20, 2)], 1)
     for row in (rows["PUT large"], rows["GET large"]):

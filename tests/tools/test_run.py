@@ -51,9 +51,31 @@ def test_run_gives_the_test_hosts_the_required_packages():
     assert package_names(output) == REQUIRED
 
 
+def without_python(command, *, distribution_is_old):
+    """Returns the first packages that a command would install, or its error."""
+    return call_run(
+        "unset VASTSKY_PYTHON; PATH=/none; find_python() { false; };"
+        f" distribution_python_is_old() {{ {str(distribution_is_old).lower()}; }};"
+        ' say() { echo "$*"; }; need() { echo "$@"; exit; }; ensure_venv() { ensure_python; };'
+        f" ({command}) || echo failed"
+    )
+
+
 def test_try_asks_for_all_missing_packages_at_once():
-    output = call_run('PATH=/none; find_python() { false; }; need() { echo "$@"; exit; }; cmd_try')
+    output = without_python("cmd_try", distribution_is_old=False)
     assert output.split() == ["python3-venv", "dbus-daemon"]
+
+
+def test_python_of_a_recent_distribution_is_installed():
+    output = without_python("ensure_test_tools", distribution_is_old=False)
+    assert output.split() == ["python3", "python3-venv"]
+
+
+@pytest.mark.parametrize("command", ["cmd_try", "ensure_test_tools", "need_rpm"])
+def test_nothing_is_installed_if_the_python_of_the_distribution_is_too_old(command):
+    output = without_python(command, distribution_is_old=True)
+    assert output.startswith("Python 3.13 or later is required")
+    assert output.endswith("VASTSKY_PYTHON\nfailed\n")
 
 
 def test_python_of_the_version_file_is_preferred(tmp_path):

@@ -6,7 +6,6 @@ import os
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from types import SimpleNamespace
-from typing import TypeVar
 
 import pytest
 import pyudev
@@ -23,7 +22,6 @@ from vastskyd.udev import removable_media, udev_names
 from vastskyd.udev.activity import parse_diskstats
 from vastskyd.udev.discovery import LinuxDisks
 
-T = TypeVar("T")
 SIZE = 96 * MIB
 GIB_SECTORS = 2 * 1024 * 1024
 
@@ -45,7 +43,7 @@ class FailingCalls(CallsHere):
         self.error: Exception | None = error
         self.left = at
 
-    async def call(
+    async def call[T](
         self, act: Callable[[], T], timeout_s: float, what: str, *, exclusive_key: str = ""
     ) -> T:
         if self.error is not None and what.rsplit("/", maxsplit=1)[-1].endswith(self.name):

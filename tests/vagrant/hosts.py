@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from concurrent.futures import TimeoutError as NotInTime
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 import pytest
@@ -28,8 +28,6 @@ NETWORKS = ("10.77.0", "10.78.0")
 UP_LIMIT_S = 900
 VAGRANT_LIMIT_S = 300
 RUN_LIMIT_S = 120
-
-A = TypeVar("A", bound=Record)
 
 
 def vagrant(*words: str, limit_s: float = VAGRANT_LIMIT_S) -> str:
@@ -117,7 +115,7 @@ class Host:
             raise LabError(f"{self.name}: {error}") from None
         return str(result.stdout)
 
-    def ask(self, answer: type[A], words: str) -> A:
+    def ask[A: Record](self, answer: type[A], words: str) -> A:
         """What vastskyctl tells a program, as its type."""
         return msgspec.json.decode(self.run(f"vastskyctl {words} --json"), type=answer)
 

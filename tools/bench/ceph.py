@@ -10,7 +10,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from tools.bench import ceph_cluster, partners, pgbench
 from tools.bench.comparison import job_lines, unwatch
@@ -25,8 +25,6 @@ from tools.cluster.hosts import Hosts
 from tools.lab.guest import Disk, Guest
 from tools.lab.lab import Lab
 from vastskyd.model.units import GIB, MIB
-
-T = TypeVar("T")
 
 RUN_S = 3
 CEPH, VASTSKY = "Ceph", "Vastsky"
@@ -84,7 +82,7 @@ def _paused(*labs: Lab) -> Iterator[None]:
             guest.resume(set_clock=False)
 
 
-def _in_turn(
+def _in_turn[T](
     both: Sequence[Candidate], work: Callable[[Candidate], T], rounds: int = 1
 ) -> dict[str, list[T]]:
     def alone(one: Candidate) -> T:
@@ -94,7 +92,7 @@ def _in_turn(
     return interleave({each.name: partial(alone, each) for each in both}, rounds)
 
 
-def _together(work: Mapping[str, Callable[[], T]]) -> dict[str, T]:
+def _together[T](work: Mapping[str, Callable[[], T]]) -> dict[str, T]:
     pool = ThreadPoolExecutor()
     running = {name: pool.submit(each) for name, each in work.items()}
     pool.shutdown(wait=False)  # after an error, the rest ends with the guests

@@ -2,12 +2,9 @@
 
 import statistics
 from collections.abc import Callable, Mapping, Sequence
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
-def interleave(contenders: Mapping[str, Callable[[], T]], rounds: int) -> dict[str, list[T]]:
+def interleave[T](contenders: Mapping[str, Callable[[], T]], rounds: int) -> dict[str, list[T]]:
     """Runs each contender once per round. The order rotates, because a run can leave work behind
     for the next one."""
     names = list(contenders)

@@ -5,7 +5,7 @@ import json
 import shlex
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 import msgspec
 
@@ -45,8 +45,6 @@ cat /sys/block/nbd*/backend 2>/dev/null | sort
 ls -d /dev/vastsky/* 2>/dev/null
 systemctl list-units --all --plain --no-legend 'vastsky-export@*'
 """
-
-A = TypeVar("A", bound=Record)
 
 
 class Hosts:
@@ -111,12 +109,14 @@ class Hosts:
 
     # --- vastskyctl
 
-    def ask(self, answer: type[A], words: str, host: str = "", timeout_s: float = 60) -> A:
+    def ask[A: Record](
+        self, answer: type[A], words: str, host: str = "", timeout_s: float = 60
+    ) -> A:
         """Runs vastskyctl with --json, and decodes its output."""
         said = self.lab[host or self.manager].run(f"vastskyctl {words} --json", timeout_s).stdout
         return msgspec.json.decode(said, type=answer)
 
-    def look(self, answer: type[A], method: str, **options: str) -> A:
+    def look[A: Record](self, answer: type[A], method: str, **options: str) -> A:
         """Queries through busctl, which starts ten times as fast and so suits polling. Returns all
         pages of a list."""
         found = self._call(answer, method, options)
@@ -124,7 +124,7 @@ class Hosts:
             found = joined(found, self._call(answer, method, options | {"after": more}))
         return found
 
-    def _call(self, answer: type[A], method: str, options: Mapping[str, str]) -> A:
+    def _call[A: Record](self, answer: type[A], method: str, options: Mapping[str, str]) -> A:
         command = busctl_call(method, options)
         found = busctl_answer(method, self.lab[self.manager].run(command, 70).stdout)
         if not isinstance(found, answer):

@@ -12,7 +12,6 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 from types import TracebackType
-from typing import TypeVar
 
 from .disks import Disk
 from .guest import Guest, Result
@@ -42,7 +41,6 @@ EVIDENCE = {
 }
 """What is collected from a host when a test fails; nothing that hangs on a held device."""
 
-T = TypeVar("T")
 NUMBERS = itertools.count()
 ACTIVE: list[Lab] = []
 """The labs of this process that are up: a failing test collects evidence from them."""
@@ -196,7 +194,7 @@ class Lab:
             lines.append(f"{guest.address('B')} {guest.name}-b")
         return "\n".join(lines) + "\n"
 
-    def each(self, work: Callable[[Guest], T], names: Iterable[str] = ()) -> dict[str, T]:
+    def each[T](self, work: Callable[[Guest], T], names: Iterable[str] = ()) -> dict[str, T]:
         """Do something with all hosts, or with some, at the same time."""
         chosen = [self[name] for name in names] or list(self.guests.values())
         pool = ThreadPoolExecutor(max(1, len(chosen)), thread_name_prefix="lab-each")

@@ -34,7 +34,7 @@ from tools.releases.history import NoHistoryError, source_tree
 from vastskyd.model.protocol.previous_release import RELEASE
 
 RESULTS = Path("build/release")
-CORES = len(os.sched_getaffinity(0))
+CORES = os.process_cpu_count()
 PASSED, FAILED, INCOMPLETE, INTERRUPTED = 0, 1, 3, 130
 
 

@@ -83,7 +83,7 @@ def run_jobs(
     limit_s: float = JOB_LIMIT_S,
     start_within_s: float = math.inf,
     locks: Sequence[int] = (),
-) -> Generator[Outcome, None, None]:
+) -> Generator[Outcome]:
     """Starts each job as soon as it fits, in the given order, and yields the outcomes.
 
     After `start_within_s`, it only waits for the running jobs. Each job inherits the file

@@ -8,7 +8,7 @@ from concurrent.futures import Future, wait
 from contextlib import suppress
 from pathlib import Path
 from threading import Thread
-from typing import Final, TypeVar
+from typing import Final
 
 from vastskyd.backups.failures import NO_REPOSITORY_STATUS, explain
 from vastskyd.backups.process import POLL_MS, Limits
@@ -21,10 +21,8 @@ MOUNT_ROOTS: Final = (Path("/mnt"), Path("/media"))
 SYSTEM_FOLDERS: Final = ("/", "/var")
 _MOUNTS: Final = Path("/proc/self/mounts")
 
-T = TypeVar("T")
 
-
-def on_folder(access: BackupAccess, limits: Limits, action: Callable[[Path], T]) -> T | None:
+def on_folder[T](access: BackupAccess, limits: Limits, action: Callable[[Path], T]) -> T | None:
     """Applies an action to a target if it is a folder. A thread does so, because a network file
     system can block for ever."""
     if not access.url.startswith("/"):

@@ -6,14 +6,15 @@ follower's backup without it belongs to no complete instant.
 
 from collections.abc import Callable, Sequence
 
-from vastskyd.backups.selection import B
+from vastskyd.backups.values import Backup
 from vastskyd.model.errors import NotFoundError, VastskyError, from_code
+from vastskyd.model.state.backup_state import FoundBackup
 
-BackupsOf = Callable[[str], Sequence[B]]
+type BackupsOf[B] = Callable[[str], Sequence[B]]
 """Returns the complete backups of a volume id, oldest first."""
 
 
-def followers_of(backup: B, backups_of: BackupsOf[B]) -> list[B]:
+def followers_of[B: (Backup, FoundBackup)](backup: B, backups_of: BackupsOf[B]) -> list[B]:
     """Returns those backups of the followers that still exist."""
     instant = (backup.volume_id, backup.made_s)
     found = (
@@ -23,7 +24,9 @@ def followers_of(backup: B, backups_of: BackupsOf[B]) -> list[B]:
     return [each for each in found if each is not None]
 
 
-def select_instant(name: str, found: B, backups_of: BackupsOf[B]) -> list[B]:
+def select_instant[B: (Backup, FoundBackup)](
+    name: str, found: B, backups_of: BackupsOf[B]
+) -> list[B]:
     """Returns the backup to restore for VOLUME[@LABEL], and then those of its followers; nothing if
     one is missing. Without a label, it goes back from `found` to a time that all members have."""
     has_label = "@" in name.removesuffix("@latest")
@@ -37,12 +40,14 @@ def select_instant(name: str, found: B, backups_of: BackupsOf[B]) -> list[B]:
     return members
 
 
-def _latest_complete(volume_id: str, backups_of: BackupsOf[B]) -> B | None:
+def _latest_complete[B: (Backup, FoundBackup)](
+    volume_id: str, backups_of: BackupsOf[B]
+) -> B | None:
     newest_first = reversed(backups_of(volume_id))
     return next((each for each in newest_first if _is_complete(each, backups_of)), None)
 
 
-def _is_complete(backup: B, backups_of: BackupsOf[B]) -> bool:
+def _is_complete[B: (Backup, FoundBackup)](backup: B, backups_of: BackupsOf[B]) -> bool:
     mains = backups_of(backup.follows) if backup.follows else [backup]
     return any(
         main.made_s == backup.made_s and len(followers_of(main, backups_of)) == len(main.followers)
@@ -50,7 +55,7 @@ def _is_complete(backup: B, backups_of: BackupsOf[B]) -> bool:
     )
 
 
-def incomplete(backup: B) -> NotFoundError:
+def incomplete[B: (Backup, FoundBackup)](backup: B) -> NotFoundError:
     return NotFoundError(
         f"backup {backup.name} is of a group, and another member has no backup of that time",
         hint="`vastskyctl backup list` shows the other times; or restore it with --alone",
@@ -63,12 +68,14 @@ def unreadable(error: VastskyError) -> VastskyError:
     return from_code(error.code, error.message, "; ".join(filter(None, (error.hint, alone))))
 
 
-def skipped_note(latest: B, chosen: B) -> str:
+def skipped_note[B: (Backup, FoundBackup)](latest: B, chosen: B) -> str:
     """Returns a remark for the result of a restore that has not taken the latest backup."""
     return "" if latest == chosen else f"not all members of the group have the later {latest.label}"
 
 
-def orphans(kept: Sequence[B], removed: Sequence[B], backups_of: BackupsOf[B]) -> list[B]:
+def orphans[B: (Backup, FoundBackup)](
+    kept: Sequence[B], removed: Sequence[B], backups_of: BackupsOf[B]
+) -> list[B]:
     """Returns the scheduled backups of a volume's present and former followers that expire with its
     `removed` ones. The arguments are all of its backups.
 

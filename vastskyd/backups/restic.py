@@ -12,7 +12,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from datetime import UTC, datetime, timedelta
 from functools import cache, partial
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -47,8 +47,6 @@ _PROXIES: Final = ("http_proxy", "https_proxy", "no_proxy", "HTTP_PROXY", "HTTPS
 _OWN_FILES: Final = "/proc/self/fd"
 # Unless another operation has just removed the file.
 _SKIPPED: Final = re.compile(r'Ignoring "([0-9a-f]{64})": (?!.*(does not exist|no such file))')
-
-T = TypeVar("T")
 
 
 class _Lock(Record):
@@ -151,7 +149,7 @@ class Repository:
         skipped = sorted(found[1] for found in map(_SKIPPED.match, process.messages) if found)
         return decode_snapshots(output), [f"{self._name}/snapshots/{each}" for each in skipped]
 
-    def locking(self, action: Callable[[], T]) -> T:
+    def locking[T](self, action: Callable[[], T]) -> T:
         """Runs an action that locks the repository, removing stale and damaged locks if they
         prevent it."""
         for _ in ("stale", "damaged"):  # restic reports only the first that it finds
@@ -162,7 +160,7 @@ class Repository:
                     raise
         return action()
 
-    def reading(self, action: Callable[[Sequence[str]], T], despite_locks: bool = False) -> T:
+    def reading[T](self, action: Callable[[Sequence[str]], T], despite_locks: bool = False) -> T:
         """Runs an action with a lock, which keeps a prune from moving its data, or without one if
         the target does not store it. `despite_locks` also ignores the locks of other operations.
         The action receives restic's options, and starts from the beginning each time."""

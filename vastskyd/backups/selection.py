@@ -1,7 +1,6 @@
 """Decides which backup a name refers to, and whether another volume may be meant instead."""
 
 from collections.abc import Callable, Sequence
-from typing import TypeVar
 
 from vastskyd.backups.listing import CatalogEntry
 from vastskyd.backups.values import Backup
@@ -9,10 +8,10 @@ from vastskyd.model.cluster.backups import NAMESAKES_MAX, ambiguous
 from vastskyd.model.errors import NotFoundError
 from vastskyd.model.state.backup_state import FoundBackup
 
-B = TypeVar("B", Backup, FoundBackup)
 
-
-def select_backup(name: str, entries: Sequence[CatalogEntry], backups: Sequence[B], url: str) -> B:
+def select_backup[B: (Backup, FoundBackup)](
+    name: str, entries: Sequence[CatalogEntry], backups: Sequence[B], url: str
+) -> B:
     """Returns the backup VOLUME@LABEL, or the newest of VOLUME. `backups` are oldest first."""
     volume, _, label = name.removesuffix("@latest").partition("@")
     latest = {each.volume_id: each.name for each in entries}
@@ -31,7 +30,9 @@ def select_backup(name: str, entries: Sequence[CatalogEntry], backups: Sequence[
     return found[0]
 
 
-def successors(entries: Sequence[CatalogEntry], backup: B) -> tuple[str, ...]:
+def successors[B: (Backup, FoundBackup)](
+    entries: Sequence[CatalogEntry], backup: B
+) -> tuple[str, ...]:
     """Returns the volumes that have taken the name of a volume since its latest backup."""
     since_s = _namesakes(entries, backup.volume)
     since_s.pop(backup.volume_id, None)

@@ -6,7 +6,7 @@ import tempfile
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
-from itertools import zip_longest
+from itertools import batched, zip_longest
 from pathlib import Path
 from threading import Event
 from typing import Final
@@ -502,8 +502,7 @@ class Target:
 
     def _forget(self, volume_id: str, backups: Sequence[Backup]) -> None:
         repository = self._repository(volume_id)
-        for first in range(0, len(backups), _IDS_PER_COMMAND):
-            ids = [each.id for each in backups[first : first + _IDS_PER_COMMAND]]
+        for ids in batched((each.id for each in backups), _IDS_PER_COMMAND):
             repository.locking(partial(repository.run, "forget", "--quiet", "--", *ids))
         if backups and repository.ids("snapshots") & {each.id for each in backups}:
             raise NotWritableError(
@@ -518,10 +517,9 @@ def _remove_damaged_packs(repository: Repository) -> bool:
     with repository.start("check", "--read-data", "--json") as run:
         packs = [pack for line in read_lines(run) for pack in _message(line).broken_packs or ()]
         status = run.finish(1)
-    for first in range(0, len(packs), _IDS_PER_COMMAND):
+    for ids in batched(packs, _IDS_PER_COMMAND):
         # restic saves copies of the packs in its working directory.
         with tempfile.TemporaryDirectory(prefix="vastsky-repair-") as scratch:
-            ids = packs[first : first + _IDS_PER_COMMAND]
             repository.run("repair", "packs", "--quiet", "--", *ids, cwd=scratch)
     return status == 0
 

@@ -5,6 +5,7 @@ import shutil
 import tempfile
 from bisect import bisect_right
 from collections.abc import Iterator
+from itertools import batched
 from pathlib import Path
 from typing import Final
 
@@ -29,10 +30,10 @@ def fetch_pieces(
     `restic dump` takes only one path. A lock would make the other cluster's retention fail."""
     scratch_bytes = shutil.disk_usage(tempfile.gettempdir()).free // _SCRATCH_SHARE
     count = min(max(1, scratch_bytes // manifest.piece_bytes), _PIECES_PER_COMMAND)
-    for first in range(0, len(indexes), count):
+    for batch in batched(indexes, count):
         paths = {
             index: f"pieces/{group_name(index // PIECES_PER_GROUP)}/{manifest.piece_name(index)}"
-            for index in indexes[first : first + count]
+            for index in batch
         }
         with tempfile.TemporaryDirectory(prefix="vastsky-update-") as scratch:
             options = ["--no-lock", "--verify", "--exclude-xattr=*", f"--target={scratch}"]

@@ -1,7 +1,6 @@
 """Runs an operation on several names, and reports the failures."""
 
 from collections.abc import Callable, Iterable
-from typing import TypeVar
 
 from vastskyd.cli.exit_codes import print_error
 from vastskyd.cli.outcome import outcome
@@ -15,7 +14,6 @@ from vastskyd.model.errors import (
     from_code,
 )
 
-T = TypeVar("T")
 _MISTAKES = (InvalidError, NotFoundError, ExistsError, DeniedError)
 
 
@@ -54,7 +52,7 @@ class Batch:
         message = f"{len(refused)} of {len(self._names)} refused: {', '.join(refused)}"
         raise from_code(errors[0].code, message, "nothing was changed; see the errors above")
 
-    def each(self, names: Iterable[str], act: Callable[[str], T]) -> dict[str, T]:
+    def each[T](self, names: Iterable[str], act: Callable[[str], T]) -> dict[str, T]:
         """Calls `act` for each name and returns the successful results. Stops when permission is
         denied, because polkit would prompt for the password again for each name."""
         done: dict[str, T] = {}

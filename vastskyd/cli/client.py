@@ -9,7 +9,6 @@ import time
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
-from typing import TypeVar
 
 import msgspec
 
@@ -31,8 +30,6 @@ from vastskyd.model.errors import (
 )
 from vastskyd.model.ids import JobId
 from vastskyd.model.record import Record
-
-A = TypeVar("A", bound=Record)
 
 CALL_TIMEOUT_S = 130.0  # longer than vastskyd's own time limits
 ALIVE_TIMEOUT_S = 30.0  # longer than dbus-daemon waits for a service to start: 25 s
@@ -79,7 +76,7 @@ class Client:
         if self._bus is not None:
             self._bus.close()
 
-    def ask(self, request: Record, answer: type[A], *, quietly: bool = False) -> A:
+    def ask[A: Record](self, request: Record, answer: type[A], *, quietly: bool = False) -> A:
         """Returns the answer to a request from methods.ADMIN_REQUESTS or methods.LOCAL_REQUESTS.
         Raises the error that vastskyd returns, and UnreachableError if it does not answer.
         `quietly`: raise DeniedError instead of asking for a password."""

@@ -5,7 +5,7 @@ It never starts vastskyd, and offers nothing if there is no answer within LIMIT_
 
 from collections.abc import Callable, Iterable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
@@ -18,15 +18,14 @@ from vastskyd.model.record import Record
 LIMIT_S = 1.0
 FENCE_AGENTS = Path("/usr/sbin")
 
-A = TypeVar("A", bound=Record)
 Completer = Callable[[click.Context, click.Parameter, str], list[str]]
 
 
-def _ask(request: Record, answer: type[A]) -> A | None:
+def _ask[A: Record](request: Record, answer: type[A]) -> A | None:
     return _quietly(lambda client: client.ask(request, answer))
 
 
-def _quietly(ask: Callable[[connect.Client], A]) -> A | None:
+def _quietly[A: Record](ask: Callable[[connect.Client], A]) -> A | None:
     try:
         from vastskyd.cli.client import Client  # noqa: PLC0415 - slow to load
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 import click
 
@@ -12,8 +12,6 @@ from vastskyd.model.api import requests, views
 from vastskyd.model.errors import ExistsError, NotFoundError, VastskyError
 from vastskyd.model.record import Record
 
-R = TypeVar("R", bound=Record)
-
 _CHANGES = (requests.ChangeRequest, requests.InitCluster, requests.JoinCluster, requests.LoadKey)
 # NotFound from these may mean that the target is not mounted.
 _ON_TARGETS = (requests.ListBackups, requests.DeleteBackup)
@@ -22,7 +20,7 @@ _ON_TARGETS = (requests.ListBackups, requests.DeleteBackup)
 class Client(Protocol):
     """The interface of the D-Bus client in cli/client.py, which --help must not load."""
 
-    def ask(self, request: Record, answer: type[R], *, quietly: bool = False) -> R: ...
+    def ask[R: Record](self, request: Record, answer: type[R], *, quietly: bool = False) -> R: ...
 
 
 def connect(timeout_s: float | None = None) -> AbstractContextManager[Client]:

@@ -5,7 +5,7 @@ import sys
 from collections.abc import Callable, Iterable, Mapping
 from enum import StrEnum
 from functools import partial, wraps
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 import msgspec
@@ -19,11 +19,6 @@ from vastskyd.model.api.requests import ChangeRequest
 from vastskyd.model.cluster.labels import foreign_syntax
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.units import UNGROUPED_HINT, may_be_grouped, parse_duration_s, parse_size
-
-A = TypeVar("A", bound=ChangeRequest)
-F = TypeVar("F", bound=Callable[..., Any])
-N = TypeVar("N", int, float)
-S = TypeVar("S", str, str | None, tuple[str, ...])
 
 NETWORK = "NETWORK[,OPTION]..."
 _SHOWN_MAX = 40
@@ -99,7 +94,9 @@ class Option(click.Option):
         return record[0].replace(f", {self.old_name}", ""), record[1]
 
 
-def option(*names: str, old_name: str = "", **attributes: Any) -> Callable[[F], F]:
+def option[F: Callable[..., Any]](
+    *names: str, old_name: str = "", **attributes: Any
+) -> Callable[[F], F]:
     """Like click.option, with four more arguments.
 
     `field`, such as `requests.CreateVolume.thin`, supplies the help. `old_name` is a released
@@ -121,7 +118,7 @@ class Choice(click.Choice):  # type: ignore[type-arg]
         return self._members[super().convert(value, param, ctx)]
 
 
-def _unambiguous(parse: Callable[[str], N], text: str) -> N:
+def _unambiguous[N: (int, float)](parse: Callable[[str], N], text: str) -> N:
     """Refuses "1.500G" on a terminal. Scripts may rely on its released meaning, 1.5G."""
     value = parse(text)
     if may_be_grouped(text):
@@ -165,14 +162,16 @@ def optional_duration_s(
 DURATION: dict[str, Any] = {"metavar": "TIME", "callback": optional_duration_s}
 
 
-def not_empty(ctx: click.Context, param: click.Parameter, value: S) -> S:
+def not_empty[S: (str, str | None, tuple[str, ...])](
+    ctx: click.Context, param: click.Parameter, value: S
+) -> S:
     """Click callback that rejects an empty name, which a request would interpret as "all"."""
     if value == "" or (isinstance(value, tuple) and "" in value):
         raise click.BadParameter("it must not be empty", ctx, param)
     return value
 
 
-def json_option(command: F) -> F:
+def json_option[F: Callable[..., Any]](command: F) -> F:
     """Adds --json, and the options for scripts that the name of the command's function implies."""
     verb, flag = command.__name__, partial(click.option, is_flag=True, expose_value=False)
     if verb in _CREATING and not f"{command.__module__}.{verb}".endswith(_UNNAMED):
@@ -209,7 +208,7 @@ class RequestOptions(msgspec.Struct, frozen=True):
     key: str = ""
     no_wait: bool = False
 
-    def apply(self, request: A, part: str = "") -> A:
+    def apply[A: ChangeRequest](self, request: A, part: str = "") -> A:
         """Returns the request with these options. A command that sends several requests passes a
         different `part` for each, so that their keys differ. An existing key stays."""
         key = f"{self.key}:{part}" if self.key and part else self.key
@@ -222,7 +221,7 @@ class RequestOptions(msgspec.Struct, frozen=True):
             require_terminal()
         return yes or self.dry_run
 
-    def apply_each(self, requests: Mapping[str, A]) -> dict[str, A]:
+    def apply_each[A: ChangeRequest](self, requests: Mapping[str, A]) -> dict[str, A]:
         """Returns the requests with these options. If there are several, each key gets the
         request's name as a suffix."""
         single = len(requests) == 1

@@ -1,13 +1,9 @@
 """Tracks the running command: its output format, its changes, and the errors that it excuses."""
 
-from typing import TypeVar
-
 import click
 import msgspec
 
 from vastskyd.model.errors import NotFoundError, VastskyError
-
-E = TypeVar("E", bound=VastskyError)
 
 
 class Outcome(msgspec.Struct):
@@ -38,7 +34,7 @@ def wants_json() -> bool:
     return outcome().as_json
 
 
-def excused(error: E) -> E:
+def excused[E: VastskyError](error: E) -> E:
     """Returns the error, with which the command then succeeds."""
     outcome().excused.append(error)
     return error

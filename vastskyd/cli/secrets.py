@@ -7,10 +7,11 @@ import codecs
 import sys
 import unicodedata
 from collections.abc import Callable
+from typing import Any
 
 import click
 
-from vastskyd.cli.options import F, not_empty, option
+from vastskyd.cli.options import not_empty, option
 from vastskyd.model.errors import DeniedError, InvalidError, NotFoundError
 
 STDIN = "-"
@@ -30,7 +31,7 @@ class CommandWithSecret(click.Command):
         return super().invoke(ctx)
 
 
-def file_option(name: str, help_text: str) -> Callable[[F], F]:
+def file_option[F: Callable[..., Any]](name: str, help_text: str) -> Callable[[F], F]:
     """Declares an option that names a file for `read_text` or `secret_from`."""
     return option(
         name, metavar="FILE", type=click.Path(allow_dash=True, readable=False),

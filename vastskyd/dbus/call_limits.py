@@ -3,11 +3,8 @@
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import TypeVar
 
 from vastskyd.dbus.errors import ProtocolError
-
-K = TypeVar("K")
 
 LENGTH_MAX_BYTES = 65536  # of calls and signals; the bus itself allows 32 MiB
 MAX_CALLS = 256
@@ -69,7 +66,7 @@ def _check_connection(calls: int, limit: int) -> None:
         raise _too_many(f"{limit} calls from this connection; wait for their replies")
 
 
-def _decrement(counter: Counter[K], key: K) -> None:
+def _decrement[K](counter: Counter[K], key: K) -> None:
     counter[key] -= 1
     if not counter[key]:
         del counter[key]  # otherwise entries of closed connections would accumulate

@@ -12,7 +12,7 @@ may run another release. `strict` refuses both; it is for the arguments of calls
 
 from collections.abc import Callable, Iterator
 from functools import cache
-from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 
 import msgspec
 from msgspec import inspect
@@ -23,8 +23,6 @@ from vastskyd.model.record import Duration, PointInTime, Record
 if TYPE_CHECKING:
     from dbus_next.signature import Variant
 
-R = TypeVar("R", bound=Record)
-T = TypeVar("T")
 Wrap = Callable[[str, Any], Any]
 """Builds a variant from a signature and a value."""
 Entry = tuple[str, str, Any]
@@ -53,7 +51,7 @@ def client_variant(kind: str, value: Any) -> tuple[str, Any]:
     return kind, value
 
 
-def _per_class(function: Callable[[type[Record]], T]) -> Callable[[type[Record]], T]:
+def _per_class[T](function: Callable[[type[Record]], T]) -> Callable[[type[Record]], T]:
     """Caches a function. With msgspec 0.19's stubs, mypy takes record classes for unhashable."""
     return cast("Callable[[type[Record]], T]", cache(function))
 
@@ -177,7 +175,7 @@ def unwrap(value: Any) -> Any:
     return value
 
 
-def record_in(record: type[R], values: dict[str, Any], *, strict: bool = False) -> R:
+def record_in[R: Record](record: type[R], values: dict[str, Any], *, strict: bool = False) -> R:
     """Converts a{sv} to a record. Raises InvalidError, which names the member that does not fit."""
     converted = _members_in(record, unwrap(values), strict)
     try:

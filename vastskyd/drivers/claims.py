@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from functools import partial
-from typing import Final, NamedTuple, Protocol, TypeVar
+from typing import Final, NamedTuple, Protocol
 
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import Job, JobState
@@ -22,8 +22,6 @@ from vastskyd.model.errors import (
 )
 from vastskyd.model.ids import NodeId
 from vastskyd.model.record import Record
-
-A = TypeVar("A", bound=Record)
 
 CLAIM_TIMEOUT_S: Final = 180.0
 RELEASE_TIMEOUT_S: Final = 30.0
@@ -55,7 +53,7 @@ class Host(Protocol):
     async def name(self) -> NodeId:
         """Returns its name in the cluster. Raises InvalidError if it is not a head."""
 
-    async def ask(self, request: Record, answer: type[A]) -> A:
+    async def ask[A: Record](self, request: Record, answer: type[A]) -> A:
         """Raises UnreachableError if vastskyd or the manager does not answer."""
 
     def has_device(self, volume: str) -> bool:
@@ -263,7 +261,7 @@ async def _retry(attempt: Callable[[float], Awaitable[None]], deadline_s: float,
         await asyncio.sleep(_POLL_S)
 
 
-async def _ask(host: Host, request: Record, answer: type[A]) -> A:
+async def _ask[A: Record](host: Host, request: Record, answer: type[A]) -> A:
     try:
         return await host.ask(request, answer)
     except UnreachableError as error:

@@ -5,7 +5,6 @@ import os
 import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import TypeVar
 
 from vastskyd.cli.client import Client
 from vastskyd.cli.commands.volume.arguments import this_head
@@ -13,9 +12,6 @@ from vastskyd.model.device_names import volume_device
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.record import Record
-
-A = TypeVar("A", bound=Record)
-T = TypeVar("T")
 
 _THREADS = 32  # vastskyd accepts 64 concurrent calls from a user
 
@@ -27,7 +23,7 @@ class LocalHost:
         self._client = client
         self._name = NodeId("")
 
-    async def _call(self, work: Callable[[Client], T]) -> T:
+    async def _call[T](self, work: Callable[[Client], T]) -> T:
         return work(self._client)
 
     async def name(self) -> NodeId:
@@ -38,7 +34,7 @@ class LocalHost:
             )
         return self._name
 
-    async def ask(self, request: Record, answer: type[A]) -> A:
+    async def ask[A: Record](self, request: Record, answer: type[A]) -> A:
         return await self._call(lambda client: client.ask(request, answer))
 
     def has_device(self, volume: str) -> bool:
@@ -58,6 +54,6 @@ class ThreadedHost(LocalHost):
         self._threads = ThreadPoolExecutor(_THREADS)
         super().__init__(self._connections.client)
 
-    async def _call(self, work: Callable[[Client], T]) -> T:
+    async def _call[T](self, work: Callable[[Client], T]) -> T:
         loop = asyncio.get_running_loop()
         return await loop.run_in_executor(self._threads, lambda: work(self._connections.client))

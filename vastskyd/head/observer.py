@@ -4,6 +4,7 @@ import asyncio
 import math
 from collections.abc import Callable, Collection
 from contextlib import suppress
+from itertools import batched
 
 import msgspec
 from msgspec.structs import replace
@@ -231,8 +232,8 @@ async def _read(
 ) -> _Shown:
     legs: dict[str, MultipathStatus] = {}
     names = [n for each in devices if (n := LegName.parse(each.uuid) or LinkName.parse(each.uuid))]
-    for first in range(0, len(names), _LEGS_PER_CALL):
-        legs |= await kernel.dm.leg_statuses(names[first : first + _LEGS_PER_CALL])
+    for batch in batched(names, _LEGS_PER_CALL):
+        legs |= await kernel.dm.leg_statuses(batch)
     mirrors: dict[MirrorName, MirrorStatus] = {}
     copies: dict[ChangeName, CopyStatus] = {}
     masks: dict[str, tuple[Range, ...]] = {}  # by kernel name

@@ -7,6 +7,7 @@ first report, in time for the failover of its predecessor's volumes.
 import asyncio
 from collections.abc import Callable, Collection
 from contextlib import suppress
+from itertools import batched
 
 from msgspec.structs import replace
 
@@ -110,8 +111,8 @@ class StandbyChecks:
             for port in self._checklist.ports
         ]
         faults: list[RouteFault] = []
-        for begin in range(0, len(routes), _ROUTES_AT_ONCE):
-            tests = map(self._routes.test_unused, routes[begin : begin + _ROUTES_AT_ONCE])
+        for batch in batched(routes, _ROUTES_AT_ONCE):
+            tests = map(self._routes.test_unused, batch)
             faults += filter(None, await asyncio.gather(*tests))
             if len(faults) >= _FAULTS_MAX:
                 break

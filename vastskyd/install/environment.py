@@ -17,8 +17,8 @@ from vastskyd.model.errors import ConflictError, NotFoundError
 _UNAVAILABLE = ("home", "root", "tmp", "var/tmp", "run", "dev")
 _PLAIN_PATH = re.compile(r"[\w/.+-]+", re.ASCII)
 _HINT = (
-    "as root, with the distribution's Python: `python3 -m venv /opt/vastsky`, then install the"
-    " wheel with /opt/vastsky/bin/pip"
+    "as root, with a system-wide Python 3.13 or later: `python3 -m venv /opt/vastsky`, then"
+    " install the wheel with /opt/vastsky/bin/pip"
 )
 
 

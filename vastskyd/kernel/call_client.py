@@ -10,12 +10,10 @@ import os
 import pickle
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, Protocol, Self, TypeVar
+from typing import Any, Protocol, Self
 
 from vastskyd.kernel.call_worker import FRAME_MAX_BYTES, HEADER, CallWorker
 from vastskyd.model.errors import DeviceError, LateError
-
-T = TypeVar("T")
 
 # How often the same call may have timed out and still sleep. The limit is not shared, because other
 # calls may be needed to release the I/O that these wait for.
@@ -27,7 +25,7 @@ _REAP_PAUSES_S = (0, 0.01, 0.03, 0.1, 0.3)
 
 
 class Calls(Protocol):
-    async def call(
+    async def call[T](
         self, act: Callable[[], T], timeout_s: float, what: str, *, exclusive_key: str = ""
     ) -> T:
         """Returns the result of `act()`. An OSError of `act` is raised as a DeviceError.
@@ -98,7 +96,7 @@ class CallClient:
         if len(self._running) >= RUNNING_MAX:
             raise DeviceError(f"{what}: {RUNNING_MAX} earlier kernel calls have not returned")
 
-    async def call(
+    async def call[T](
         self, act: Callable[[], T], timeout_s: float, what: str, *, exclusive_key: str = ""
     ) -> T:
         self._admit(what, exclusive_key)

@@ -6,11 +6,9 @@ state never changes while the rules run.
 
 import asyncio
 from collections.abc import Callable, Coroutine, Hashable
-from typing import Any, TypeVar
+from typing import Any
 
 from vastskyd.model.errors import UnreachableError
-
-T = TypeVar("T")
 
 
 class EndedError(UnreachableError):
@@ -23,7 +21,7 @@ class ChangeQueue:
         self._later: dict[Hashable, Callable[[], None]] = {}
         self.has_ended = False
 
-    async def make(self, change: Callable[[], Coroutine[Any, Any, T]]) -> T:
+    async def make[T](self, change: Callable[[], Coroutine[Any, Any, T]]) -> T:
         """Runs a change after all earlier ones and returns its result.
 
         A change that has started is completed even if the caller is cancelled, because it may

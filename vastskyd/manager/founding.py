@@ -5,7 +5,6 @@ and its first node. Tokens and nodes are added to them, and the rebuild takes th
 """
 
 from collections.abc import Callable, Collection, Iterator
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -33,8 +32,6 @@ from vastskyd.model.record import Record
 from vastskyd.ports.host import Clock
 from vastskyd.ports.peers import Peers
 from vastskyd.ports.store import DatabaseFile
-
-T = TypeVar("T")
 
 _WHY = "the cluster is being founded again from its disks"
 _JOIN = "`vastskyctl cluster token`, then `vastskyctl join TOKEN` on each other host"
@@ -95,7 +92,7 @@ class FoundingMode(RecoveryMode):
                 raise ConflictError(_WHY, hint=_NEXT)
         return requests.Done()
 
-    def _change(self, command: Callable[[PlanningContext], T]) -> T:
+    def _change[T](self, command: Callable[[PlanningContext], T]) -> T:
         online = dict.fromkeys(self._peers.connected(), NodeStatus(online=True))
         context = PlanningContext(
             records=Transaction(self._before),

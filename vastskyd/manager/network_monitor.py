@@ -7,6 +7,7 @@ fails too.
 
 import asyncio
 from collections.abc import Callable, Mapping
+from itertools import batched
 
 from vastskyd.model.cluster.records import Node
 from vastskyd.model.ids import NodeId
@@ -61,8 +62,7 @@ class NetworkMonitor:
         for lost in self.down.keys() - set(paths):
             del self.down[lost]
             self._changed()
-        for begin in range(0, len(paths), _PROBES_AT_ONCE):
-            some = paths[begin : begin + _PROBES_AT_ONCE]
+        for some in batched(paths, _PROBES_AT_ONCE):
             await asyncio.gather(*(self._check(path) for path in some))
             await self._clock.sleep(_PAUSE_S)
 

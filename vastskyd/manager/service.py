@@ -9,7 +9,6 @@ import contextlib
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from itertools import islice
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -77,8 +76,6 @@ from vastskyd.ports.peers import Peers
 from vastskyd.ports.store import Store
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 from vastskyd.ports.watchdog import Watchdog
-
-T = TypeVar("T")
 
 # Reports and requests wake the manager. These intervals are for rules that depend on time.
 _TICK_S = 1.0
@@ -569,10 +566,10 @@ class Manager:
             return replace(answer, job=with_progress(self._context(), answer.job))
         return answer
 
-    async def _change(self, change: Callable[[PlanningContext], T]) -> T:
+    async def _change[T](self, change: Callable[[PlanningContext], T]) -> T:
         return await self._changes.make(partial(self._make_change, change))
 
-    async def _make_change(self, change: Callable[[PlanningContext], T]) -> T:
+    async def _make_change[T](self, change: Callable[[PlanningContext], T]) -> T:
         if not self._sender.revision:
             await self._begin()
         context = self._context()

@@ -1,7 +1,7 @@
 """Renders metrics in the Prometheus and OpenMetrics text formats, using prometheus_client."""
 
 from collections.abc import Callable, Iterable, Iterator
-from itertools import islice
+from itertools import batched
 from typing import Any, Final
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
@@ -36,9 +36,8 @@ class Writer:
 
     def text(self, family: Family) -> bytes:
         """Returns the text of one family, which is empty if it has no series."""
-        series = iter(family.series)
         parts: list[bytes] = []
-        while some := tuple(islice(series, _BATCH_SIZE)):
+        for some in batched(family.series, _BATCH_SIZE):
             part = self._encode(_Registry(_converted(family.metric, some))).removesuffix(_END)
             parts.append(_without_header(part) if parts else part)
         return b"".join(parts)

@@ -6,14 +6,14 @@ from collections.abc import AsyncGenerator, Callable
 
 from vastskyd.model.metrics import Family, Steps
 
-Families = Callable[[], AsyncGenerator[Family, None]]
+Families = Callable[[], AsyncGenerator[Family]]
 """Generates the metric families for one scrape."""
 
 # The event loop is blocked for this long, plus one step and the rendering of one family.
 _SLICE_S = 0.005
 
 
-async def paced(steps: Steps) -> AsyncGenerator[Family, None]:
+async def paced(steps: Steps) -> AsyncGenerator[Family]:
     """Yields the families that `steps` generates. After each time slice it sleeps equally long and
     sends True to `steps`, whose state may then be stale."""
     began_s = time.monotonic()

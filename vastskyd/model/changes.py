@@ -3,22 +3,19 @@
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from itertools import chain, compress, filterfalse
 from operator import attrgetter, ne
-from typing import Any, TypeVar
-
-K = TypeVar("K")
-V = TypeVar("V")
+from typing import Any
 
 
-def by_id(items: Collection[V]) -> dict[Any, V]:
+def by_id[V](items: Collection[V]) -> dict[Any, V]:
     return dict(zip(map(attrgetter("id"), items), items, strict=True))
 
 
-def changed_keys(before: Mapping[K, object], after: Mapping[K, object]) -> Iterator[K]:
+def changed_keys[K](before: Mapping[K, object], after: Mapping[K, object]) -> Iterator[K]:
     differs = map(ne, map(before.get, after), after.values())
     return chain(compress(after, differs), filterfalse(after.__contains__, before))
 
 
-def without(items: Mapping[K, V], keys: Iterable[Any] | None) -> dict[K, V]:
+def without[K, V](items: Mapping[K, V], keys: Iterable[Any] | None) -> dict[K, V]:
     """Returns the items with other keys. None stands for all keys."""
     kept = {} if keys is None else dict(items)
     for key in keys or ():

@@ -6,9 +6,6 @@ the manager's database.
 
 import hashlib
 from collections.abc import Iterable
-from typing import TypeVar
-
-K = TypeVar("K", bound=str)
 
 _MAX = 0x7FFF_FFFF
 _BYTES = 4
@@ -19,7 +16,7 @@ def number_of(object_id: str) -> int:
     return numbered((object_id,))[object_id]
 
 
-def numbered(ids: Iterable[K]) -> dict[K, int]:
+def numbered[K: str](ids: Iterable[K]) -> dict[K, int]:
     """Returns a distinct number from 1 to 2^31 - 1 for each id. On a collision (probability 1 in 40
     for 10,000 ids), the first id keeps the number."""
     numbers: dict[K, int] = {}

@@ -1,13 +1,9 @@
 """Caches the result of the last call of a pure function."""
 
 from collections.abc import Callable
-from typing import Generic, ParamSpec, TypeVar
-
-P = ParamSpec("P")
-R = TypeVar("R")
 
 
-class Memo(Generic[P, R]):
+class Memo[**P, R]:
     """Calls `function` only if an argument differs from the last call, and returns its result.
 
     >>> length = Memo(len)

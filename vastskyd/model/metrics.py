@@ -56,7 +56,7 @@ class Family(msgspec.Struct, frozen=True):
     series: Iterable[Series]
 
 
-Steps = Generator[Family | None, bool | None, None]
+Steps = Generator[Family | None, bool | None]
 """A generator that yields families, and None between steps.
 
 After a None it receives whether other tasks ran in between, in which case it must read the state

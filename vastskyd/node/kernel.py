@@ -65,7 +65,7 @@ class HostKernel:
         return _BOOT_ID.read_text(encoding="ascii").strip()
 
     def cpu_count(self) -> int:
-        return len(os.sched_getaffinity(0))
+        return os.process_cpu_count() or 1
 
     async def wait_change(self, timeout_s: float) -> bool:
         return await self._events.wait(timeout_s)

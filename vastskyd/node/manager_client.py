@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 import msgspec
 
@@ -40,8 +39,6 @@ _ATTEMPT_MIN_S = 5.0
 _KEY_DIGITS = 32
 _RESTART_S = 8.0
 
-T = TypeVar("T")
-
 
 def with_key(request: Record, clock: Clock) -> Record:
     """Makes a change safe to repeat: it may have been executed although its answer was lost."""
@@ -51,7 +48,9 @@ def with_key(request: Record, clock: Clock) -> Record:
     return request
 
 
-async def across_restarts(attempt: Callable[[], Awaitable[T]], since_s: Callable[[], float]) -> T:
+async def across_restarts[T](
+    attempt: Callable[[], Awaitable[T]], since_s: Callable[[], float]
+) -> T:
     """Repeats the attempt while the manager may only be restarting its services, as all hosts do
     when the managers change. `since_s` returns the loop's time at which that would have begun."""
     now_s = asyncio.get_running_loop().time

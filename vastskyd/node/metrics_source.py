@@ -30,7 +30,7 @@ class MetricsSource:
         self._member = member
         self._io = io
 
-    async def families(self) -> AsyncGenerator[Family, None]:
+    async def families(self) -> AsyncGenerator[Family]:
         yield Family(local_metrics.BUILD, (((__version__,), 1),))
         member = self._member()
         if member is None:
@@ -42,7 +42,7 @@ class MetricsSource:
         async for family in _managers(member):
             yield family
 
-    async def _own(self, member: ClusterNode) -> AsyncGenerator[Family, None]:
+    async def _own(self, member: ClusterNode) -> AsyncGenerator[Family]:
         # In a thread, because a host may have tens of thousands of extents.
         volumes = local_metrics.shown_volumes(await asyncio.to_thread(member.local_volumes))
         disks = local_metrics.enrolled(await asyncio.to_thread(member.local_disks))
@@ -65,7 +65,7 @@ class MetricsSource:
             return {}
 
 
-async def _managers(member: ClusterNode) -> AsyncGenerator[Family, None]:
+async def _managers(member: ClusterNode) -> AsyncGenerator[Family]:
     if member.manager is None:
         return
     steps = member.manager.metrics()

@@ -16,7 +16,7 @@ from vastskyd.objects.errors import (
     VanishedError,
 )
 from vastskyd.objects.index import files, part_map, uploads
-from vastskyd.objects.index.database import Database, T
+from vastskyd.objects.index.database import Database
 from vastskyd.objects.index.files import File
 from vastskyd.objects.index.versions import Stored
 from vastskyd.objects.sets.base import CHUNK_BYTES
@@ -92,17 +92,15 @@ class Reader:
             return self._stored.inline[start:end]
         return await (await self._locate(start, end)).read(start, end) if start < end else b""
 
-    def chunks(self, start: int = 0, end: int | None = None) -> AsyncGenerator[bytes, None]:
+    def chunks(self, start: int = 0, end: int | None = None) -> AsyncGenerator[bytes]:
         return self._stream(Content.chunks, *self._range(start, end))
 
-    def pieces(
-        self, start: int = 0, end: int | None = None
-    ) -> AsyncGenerator[bytes | FileRange, None]:
+    def pieces(self, start: int = 0, end: int | None = None) -> AsyncGenerator[bytes | FileRange]:
         return self._stream(Content.pieces, *self._range(start, end))
 
-    async def _stream(
-        self, method: Callable[["Content", int, int], AsyncGenerator[T, None]], start: int, end: int
-    ) -> AsyncGenerator[T | bytes, None]:
+    async def _stream[T](
+        self, method: Callable[["Content", int, int], AsyncGenerator[T]], start: int, end: int
+    ) -> AsyncGenerator[T | bytes]:
         if start < end and not self.info.content:
             yield self._stored.inline[start:end]
         elif start < end:
@@ -127,13 +125,13 @@ class Content:
         pieces = [await self._fetch(span, False) for span in self._spans(start, end, False)]
         return b"".join([piece for piece in pieces if isinstance(piece, bytes)])
 
-    async def chunks(self, start: int, end: int) -> AsyncGenerator[bytes, None]:
+    async def chunks(self, start: int, end: int) -> AsyncGenerator[bytes]:
         async with aclosing(self._stream(start, end, sendfile=False)) as stream:
             async for piece in stream:
                 if isinstance(piece, bytes):
                     yield piece
 
-    async def pieces(self, start: int, end: int) -> AsyncGenerator[bytes | FileRange, None]:
+    async def pieces(self, start: int, end: int) -> AsyncGenerator[bytes | FileRange]:
         async with aclosing(self._stream(start, end, sendfile=True)) as stream:
             async for piece in stream:
                 if isinstance(piece, bytes):
@@ -161,7 +159,7 @@ class Content:
 
     async def _stream(
         self, start: int, end: int, *, sendfile: bool
-    ) -> AsyncGenerator[bytes | _Verified, None]:
+    ) -> AsyncGenerator[bytes | _Verified]:
         """Fetches one span ahead of the consumer."""
         ahead: asyncio.Task[bytes | _Verified] | None = None
         try:

@@ -10,9 +10,8 @@ import threading
 from collections import OrderedDict
 from collections.abc import Callable
 from queue import SimpleQueue
-from typing import Any, TypeVar
+from typing import Any
 
-T = TypeVar("T")
 _Call = tuple[asyncio.Future[Any], Callable[..., Any], tuple[Any, ...]]
 
 
@@ -27,7 +26,7 @@ class Threads:
         self._waiting: OrderedDict[asyncio.Future[Any], _Call] = OrderedDict()
         self._calls: SimpleQueue[_Call | None] = SimpleQueue()
 
-    def run(self, function: Callable[..., T], *args: object) -> asyncio.Future[T]:
+    def run[T](self, function: Callable[..., T], *args: object) -> asyncio.Future[T]:
         """Runs the function in a thread. Cancelling the future skips a call that has not begun."""
         future: asyncio.Future[T] = asyncio.get_running_loop().create_future()
         if self._running < self._limit:
@@ -55,7 +54,7 @@ class Threads:
             self._call(*call)
             del call  # An idle thread must not keep the buffers of its last call.
 
-    def _call(
+    def _call[T](
         self, future: asyncio.Future[T], function: Callable[..., T], args: tuple[Any, ...]
     ) -> None:
         result = failure = None

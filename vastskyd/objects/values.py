@@ -5,7 +5,7 @@ BucketSettings, Attributes and Checksum are stored by field name: a new field ne
 """
 
 from collections.abc import AsyncIterable, Callable, Sequence
-from typing import BinaryIO, Final, Generic, Literal, NamedTuple, Protocol, TypeVar
+from typing import BinaryIO, Final, Literal, NamedTuple, Protocol
 
 from msgspec import Struct
 
@@ -24,7 +24,6 @@ NULL_VERSION: Final = "null"
 Versioning = Literal["off", "enabled", "suspended", "locked"]
 RetentionMode = Literal["GOVERNANCE", "COMPLIANCE"]
 Acl = Literal["private", "public-read"]
-Entry = TypeVar("Entry")
 
 
 class CorsRule(Struct, frozen=True, omit_defaults=True):
@@ -177,7 +176,7 @@ class Part(Struct, frozen=True):
     checksum: Checksum | None
 
 
-class Page(Struct, Generic[Entry], frozen=True):
+class Page[Entry](Struct, frozen=True):
     """One page of a listing. Entries and common prefixes both count towards its limit."""
 
     entries: list[Entry]

@@ -328,22 +328,14 @@ def parse_authorities(pem: str) -> tuple[x509.Certificate, ...]:
 
 
 def life_of(certificate: x509.Certificate) -> Validity:
-    return Validity(begins_s=_time_s(certificate, "before"), ends_s=_time_s(certificate, "after"))
+    begins, ends = certificate.not_valid_before_utc, certificate.not_valid_after_utc
+    return Validity(begins_s=begins.timestamp(), ends_s=ends.timestamp())
 
 
 def shown_by(certificate: x509.Certificate, node: NodeId) -> ShownCertificate:
     key = public_key_digest(certificate.public_key())
     restored = _has_name(certificate, RESTORED_NAME)
     return ShownCertificate(node=node, life=life_of(certificate), key=key, restored=restored)
-
-
-def _time_s(certificate: x509.Certificate, side: str) -> float:
-    """Returns a validity bound as a timestamp. cryptography 42 renamed these attributes and may
-    remove the old names."""
-    name = f"not_valid_{side}"
-    aware = getattr(certificate, f"{name}_utc", None)
-    time: datetime = aware or getattr(certificate, name).replace(tzinfo=UTC)
-    return time.timestamp()
 
 
 def certificate_pem(certificate: x509.Certificate) -> str:

@@ -10,7 +10,7 @@ import inspect
 import logging
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import msgspec
 
@@ -30,7 +30,6 @@ RETRY_MAX_S = 8.0
 # A loop that only waits cannot report that it works again, so its problem expires.
 PROBLEM_EXPIRY_S = 60.0
 
-Port = TypeVar("Port")
 _RETRYING = "; retrying"
 
 
@@ -80,7 +79,7 @@ class Watchdog:
         if task in self._loops:
             self._loops[task] = self._loops[task][0], self._clock.monotonic_s()
 
-    def watch(self, port: Port) -> Port:
+    def watch[Port](self, port: Port) -> Port:
         """Returns the port, with `alive` called after each of its coroutines."""
         return cast(Port, _WatchedPort(port, self.alive))
 

@@ -12,14 +12,11 @@ import heapq
 import random
 from collections import deque
 from collections.abc import AsyncGenerator, Callable, Coroutine
-from typing import Any, NoReturn, TypeVar, TypeVarTuple, Unpack
+from typing import Any, NoReturn, Unpack
 
 import msgspec
 
 from vastskyd.simulator.faults import DaemonCrash, OddError
-
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 
 EPOCH_S = 1_750_000_000.0
 ITERATIONS_MAX = 100_000
@@ -111,7 +108,7 @@ class SimLoop(asyncio.BaseEventLoop):
     def thaw(self, host: str) -> None:
         self._next.extend(self._frozen.pop(host, ()))
 
-    def call_soon(
+    def call_soon[*Ts](
         self,
         callback: Callable[[Unpack[Ts]], object],
         *args: *Ts,
@@ -124,7 +121,7 @@ class SimLoop(asyncio.BaseEventLoop):
             self._next.append(handle)
         return handle
 
-    def call_later(
+    def call_later[*Ts](
         self,
         delay: float,
         callback: Callable[[Unpack[Ts]], object],
@@ -133,7 +130,7 @@ class SimLoop(asyncio.BaseEventLoop):
     ) -> Any:
         return self._schedule(self._now_s + delay, callback, args, context)
 
-    def call_at(
+    def call_at[*Ts](
         self,
         when: float,
         callback: Callable[[Unpack[Ts]], object],
@@ -251,7 +248,7 @@ def _host_of(handle: _Handle) -> str:
     return handle.context.get(HOST, "")
 
 
-def run(coro: Coroutine[Any, Any, T], limit_s: float = VIRTUAL_TIME_MAX_S) -> T:
+def run[T](coro: Coroutine[Any, Any, T], limit_s: float = VIRTUAL_TIME_MAX_S) -> T:
     """Runs the coroutine to completion in virtual time.
 
     The World that it creates holds the seed.

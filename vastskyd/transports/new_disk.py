@@ -3,7 +3,7 @@
 import asyncio
 import time
 from collections.abc import Callable, Iterable
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from vastskyd.kernel import sysfs
 from vastskyd.model.device_names import PathName
@@ -26,9 +26,6 @@ class Connection(Protocol):
     def device(self) -> str: ...
 
 
-C = TypeVar("C", bound=Connection)
-
-
 def is_in_use(disk: str) -> bool:
     """Returns whether the disk has requests in flight, or a leg that may send some."""
     in_flight = (sysfs.attribute(sysfs.BLOCK / disk / "inflight") or "").split()
@@ -41,7 +38,9 @@ def undrained_error(path: PathName) -> ConflictError:
     return ConflictError(f"an earlier connection to extent {path.extent} was still in use")
 
 
-async def with_disk(path: PathName, kind: str, connections: Callable[[], Iterable[C]]) -> C:
+async def with_disk[C: Connection](
+    path: PathName, kind: str, connections: Callable[[], Iterable[C]]
+) -> C:
     """Returns the path's connection once its disk can be opened.
 
     `connections` lists the existing connections of this `kind`.

@@ -6,7 +6,6 @@ A server's kernel acknowledges packets however busy its disks are, so load cause
 import struct
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import TypeVar
 
 SILENT_S = 1.5
 # While the server answers on other connections, the network is more likely congested than down.
@@ -34,10 +33,7 @@ class Watched:
         self.unanswered = min(self.unanswered, int(self.quiet_s / POLL_S)) + 1 if waits else 0
 
 
-W = TypeVar("W", bound=Watched)
-
-
-def to_cut(connections: Sequence[W]) -> list[W]:
+def to_cut[W: Watched](connections: Sequence[W]) -> list[W]:
     """Returns all connections to silent servers, and single ones that have long been unanswered."""
     answering = {each.server for each in connections if each.quiet_s < SILENT_S}
     overdue = {each.server for each in connections if each.unanswered * POLL_S >= SILENT_S}

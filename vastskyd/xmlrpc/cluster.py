@@ -4,7 +4,6 @@ import asyncio
 import errno
 import logging
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 import msgspec
 
@@ -20,7 +19,6 @@ from vastskyd.xmlrpc.faults import FaultError
 
 log = logging.getLogger(__name__)
 
-A = TypeVar("A", bound=Record)
 Ask = Callable[[Record], Awaitable[Record]]
 
 # VastSky's clients time out after 300 s.
@@ -40,7 +38,7 @@ class Cluster:
         self._ask = ask
         self.caller = caller
 
-    async def ask(self, request: Record, answer: type[A]) -> A:
+    async def ask[A: Record](self, request: Record, answer: type[A]) -> A:
         if isinstance(request, requests.ChangeRequest):
             request = msgspec.structs.replace(request, asked_by=f"{self.caller} by XML-RPC")
         found = await self._ask(request)
@@ -48,7 +46,7 @@ class Cluster:
             raise FailedError(f"{type(request).__name__} was answered with {type(found).__name__}")
         return found
 
-    async def _all(self, request: requests.Paged, answer: type[A]) -> A:
+    async def _all[A: Record](self, request: requests.Paged, answer: type[A]) -> A:
         found = await self.ask(request, answer)
         while token := getattr(found, "next", ""):
             await asyncio.sleep(0)  # a local manager may answer without letting other tasks run

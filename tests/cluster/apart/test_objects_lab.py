@@ -43,7 +43,7 @@ mkdir -p /run/systemd/system/{unit}.d
 cat >/run/systemd/system/{unit}.d/cores.conf <<'END'
 [Service]
 ExecStart=
-ExecStart=/usr/bin/python3 -c 'import os; os.sched_getaffinity = lambda _: range(4); \
+ExecStart=/usr/bin/python3 -c 'import os; os.process_cpu_count = lambda: 4; \
 from vastskyd.objects.program.main import main; main()' \
 --require-mount --cluster-gateway %t/vastsky/served/%i
 END

@@ -42,7 +42,7 @@ if sys.argv[1] == "--cluster-index":
         os.chdir("/")
         os.setgid(pwd.getpwnam("nobody").pw_gid)
         os.setuid(pwd.getpwnam("nobody").pw_uid)
-os.sched_getaffinity = lambda _: range(int(os.environ["CORES"]))
+os.process_cpu_count = lambda: int(os.environ["CORES"])
 main.main()
 """
 
@@ -159,7 +159,7 @@ class Site:
 
     def __init__(self, directory: Path, release: str = "") -> None:
         directory.chmod(0o755)
-        self.cores = len(os.sched_getaffinity(0))
+        self.cores = os.process_cpu_count()
         self.release = release
         """The release whose programs start from now on, instead of this tree's."""
         self.directory = directory

@@ -48,7 +48,7 @@ def test_defaults_expose_only_s3_on_loopback(plans):
 
 def test_default_workers_follow_the_cores_except_with_postgresql(plans, monkeypatch):
     for cores, options in ((2, ""), (64, ""), (64, "--index postgresql://"), (2, "--workers 9")):
-        monkeypatch.setattr(os, "sched_getaffinity", lambda _, cores=cores: range(cores))
+        monkeypatch.setattr(os, "process_cpu_count", lambda cores=cores: cores)
         invoke(f"d {options}")
     assert [plan.workers for plan in plans] == [2, 4, 1, 9]
 

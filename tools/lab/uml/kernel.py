@@ -58,7 +58,7 @@ def _share_zero_page(driver: Path) -> None:
 
 def compile_kernel(source: Path, target: Path, options: Sequence[str]) -> None:
     """Configures and builds a source tree, and installs the result in `target`."""
-    make = ["make", "-s", "-C", str(source), "ARCH=um", f"-j{len(os.sched_getaffinity(0))}"]
+    make = ["make", "-s", "-C", str(source), "ARCH=um", f"-j{os.process_cpu_count()}"]
     (source / "lab.config").write_text("\n".join(options) + "\n")
     run_host([*make, "KCONFIG_ALLCONFIG=lab.config", "allnoconfig"], BUILD_LIMIT_S)
     if missing := set(options) - set((source / ".config").read_text().splitlines()):

@@ -1,14 +1,11 @@
 """Requests and formats the I/O load for tables."""
 
 from collections.abc import Iterable
-from typing import TypeVar
 
 from vastskyd.cli.connect import Client
 from vastskyd.cli.output.table import Column, Row
 from vastskyd.model.api import requests, views
 from vastskyd.model.units import format_size
-
-T = TypeVar("T", views.VolumeView, views.NodeView, views.DiskView)
 
 
 def ask_load(client: Client, sort: requests.LoadOrder) -> views.ClusterLoad:
@@ -26,7 +23,9 @@ class Loads:
         self._loads = {each.id: each for each in loads}
         self._ranks = {key: rank for rank, key in enumerate(self._loads)}
 
-    def sort(self, items: Iterable[T]) -> list[T]:
+    def sort[T: (views.VolumeView, views.NodeView, views.DiskView)](
+        self, items: Iterable[T]
+    ) -> list[T]:
         """Returns the items in the list's order, followed by those that it lacks."""
         return sorted(items, key=lambda each: self._ranks.get(each.id, len(self._ranks)))
 

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Sequence
 from contextlib import redirect_stdout
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
@@ -21,8 +21,7 @@ from vastskyd.model.record import Record
 
 INTERVAL_S = 2.0
 
-A = TypeVar("A", bound=Record)
-Print = Callable[[A], None]
+type Print[A: Record] = Callable[[A], None]
 
 
 def watch_options(command: Callable[..., None]) -> Callable[..., None]:
@@ -31,7 +30,7 @@ def watch_options(command: Callable[..., None]) -> Callable[..., None]:
     return watch(json_option(command))
 
 
-def print_answer(ask: Callable[[], A], show: Print[A], *, watch: bool = False) -> None:
+def print_answer[A: Record](ask: Callable[[], A], show: Print[A], *, watch: bool = False) -> None:
     """Prints the result of `ask`, with `show` or as JSON. With `watch` it repeats, even while the
     manager is unreachable, and prints one JSON object per line."""
     if as_json := wants_json():
@@ -51,7 +50,7 @@ def print_query(request: UserRequest, show: Print[Any], *, watch: bool = False) 
         print_answer(lambda: client.ask(request, request.ANSWER), show, watch=watch)
 
 
-def _repeat(
+def _repeat[A: Record](
     ask: Callable[[], A], show: Print[A], report: Callable[[UnreachableError], None]
 ) -> None:
     while True:
@@ -67,7 +66,7 @@ def _print_error(error: UnreachableError) -> None:
     say(f"vastskyctl: {error.message}", err=True)
 
 
-def _with_blank_line(show: Print[A]) -> Print[A]:
+def _with_blank_line[A: Record](show: Print[A]) -> Print[A]:
     def print_it(answer: A) -> None:
         show(answer)
         say()
@@ -82,7 +81,7 @@ class _Page(io.StringIO):
         return True
 
 
-def _drawn(show: Print[A]) -> Print[A]:
+def _drawn[A: Record](show: Print[A]) -> Print[A]:
     def draw(answer: A) -> None:
         page = _Page()
         with redirect_stdout(page):

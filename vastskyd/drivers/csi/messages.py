@@ -4,13 +4,13 @@ of the protobuf library."""
 import re
 from functools import cache
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
 from google.protobuf import message_factory
 from google.protobuf.descriptor_pb2 import FieldDescriptorProto, FileDescriptorProto
 
-Message: TypeAlias = Any
-Fields: TypeAlias = dict[str, Any]
+type Message = Any
+type Fields = dict[str, Any]
 
 PACKAGE = "csi.v1"
 _MAP = "map<string, string>"

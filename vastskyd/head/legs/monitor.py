@@ -4,7 +4,7 @@ import logging
 import math
 from collections.abc import Container, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import msgspec
 from msgspec.structs import replace
@@ -36,7 +36,6 @@ from vastskyd.model.state.desired_state import HeadDesiredState, LegSpec, Segmen
 
 log = logging.getLogger(__name__)
 
-K = TypeVar("K")
 
 _SUSPEND_AGAIN_S = 0.5
 # Shorter than a departing host of any release waits for its legs to be dropped.
@@ -204,7 +203,7 @@ class LegMonitor:
             self.restless[extent] = step.due_s
 
 
-def _after(times: dict[K, float], since_s: float) -> dict[K, float]:
+def _after[K](times: dict[K, float], since_s: float) -> dict[K, float]:
     return {key: at_s for key, at_s in times.items() if at_s > since_s}
 
 

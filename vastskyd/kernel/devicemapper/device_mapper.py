@@ -11,7 +11,6 @@ from collections.abc import Callable, Collection
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 from vastskyd.kernel import bad_sectors, device_users, kill_writers, modules, subprocesses, sysfs
 from vastskyd.kernel.call_client import Calls
@@ -55,8 +54,6 @@ from vastskyd.ports.devicemapper import (
     MultipathStatus,
     PathCondition,
 )
-
-T = TypeVar("T")
 
 CALL_TIMEOUT_S = 10.0
 REMOVE_TIMEOUT_S = 5.0
@@ -247,18 +244,18 @@ class LinuxDeviceMapper:
         except NotFoundError:
             return ()
 
-    async def ask(self, what: str, act: Callable[[], T], timeout_s: float = CALL_TIMEOUT_S) -> T:
+    async def ask[T](self, what: str, act: Callable[[], T], timeout_s: float = CALL_TIMEOUT_S) -> T:
         """Runs a read-only kernel call."""
         return await self._calls.call(partial(_translate_errors, what, act), timeout_s, what)
 
-    async def status(self, name: str, act: Callable[[], T], timeout_s: float) -> T:
+    async def status[T](self, name: str, act: Callable[[], T], timeout_s: float) -> T:
         """Runs a query that may wait for a device's I/O, unless an earlier one is still waiting."""
         what = f"status of {name}"
         key = f"status:{name}"
         act = partial(_translate_errors, what, act)
         return await self._calls.call(act, timeout_s, what, exclusive_key=key)
 
-    async def change(
+    async def change[T](
         self, name: str, verb: str, act: Callable[[], T], timeout_s: float = CALL_TIMEOUT_S
     ) -> T:
         """Runs a kernel call that changes a device, after earlier changes of it have finished."""
@@ -269,7 +266,7 @@ class LinuxDeviceMapper:
             )
 
 
-def _translate_errors(what: str, act: Callable[[], T]) -> T:
+def _translate_errors[T](what: str, act: Callable[[], T]) -> T:
     """Runs `act`, and converts an OSError to the matching VastskyError."""
     try:
         return act()

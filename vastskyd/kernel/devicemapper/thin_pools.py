@@ -12,7 +12,7 @@ import subprocess
 from collections.abc import Callable, Coroutine, Hashable
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -51,8 +51,6 @@ from vastskyd.ports.thin_pools import (
     PoolUsage,
 )
 
-T = TypeVar("T")
-
 # Only a backstop: the thin tools take longer for larger volumes, and a retry would start again.
 TOOL_TIMEOUT_S = 86_400.0
 STEP_TIMEOUT_S = 30.0
@@ -87,7 +85,7 @@ class LinuxThinPools:
         finally:
             self._restoring.discard(name)
 
-    async def _in_background(
+    async def _in_background[T](
         self,
         what: str,
         key: tuple[PoolName, Hashable],

@@ -6,7 +6,6 @@ import os
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 from vastskyd.kernel import sysfs
 from vastskyd.kernel.call_client import Calls
@@ -15,8 +14,6 @@ from vastskyd.kernel.md import (
     busy,
 )
 from vastskyd.model.errors import BusyError, DeviceError
-
-T = TypeVar("T")
 
 CALL_TIMEOUT_S = 10.0
 READ_TIMEOUT_S = 5.0
@@ -62,7 +59,7 @@ class ArrayCalls:
         )
 
 
-def translate_errors(what: str, act: Callable[[], T]) -> T | None:
+def translate_errors[T](what: str, act: Callable[[], T]) -> T | None:
     """Runs `act`, and converts an OSError to the matching VastskyError.
 
     Returns None if the attribute or device is gone, since nothing is left to change.

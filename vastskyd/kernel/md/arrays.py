@@ -13,7 +13,6 @@ import weakref
 from collections.abc import Awaitable, Callable, Collection
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 from vastskyd.kernel import device_users, direct_io, modules, subprocesses, sysfs
 from vastskyd.kernel.call_client import Calls
@@ -55,8 +54,6 @@ from vastskyd.ports.md import (
     ParityGeometry,
     Superblock,
 )
-
-T = TypeVar("T")
 
 log = logging.getLogger(__name__)
 
@@ -129,7 +126,7 @@ class LinuxMd(Repairs):
         await self._rewrite(portable.mark_as_used, legs)
         return await self.assemble(uuid, name, legs)
 
-    async def _rewrite(self, act: Callable[[tuple[str, ...]], T], legs: tuple[str, ...]) -> T:
+    async def _rewrite[T](self, act: Callable[[tuple[str, ...]], T], legs: tuple[str, ...]) -> T:
         what = f"update the superblocks of {', '.join(legs)}"
         return await self._calls.call(partial(act, legs), CALL_TIMEOUT_S, what, exclusive_key=what)
 

@@ -10,6 +10,7 @@ These functions may sleep in the kernel, so run them through kernel/call_client.
 
 import re
 import struct
+from itertools import batched
 
 import msgspec
 
@@ -87,10 +88,8 @@ def adopt_bitmap(array: str, leg: str) -> bool:
     bitmap = _read_bitmap(leg, _read_superblock(leg))
     if bitmap is None or str(bitmap.chunk_bytes) != sysfs.attribute(directory / "bitmap/chunksize"):
         return False
-    found = ranges(bitmap.dirty)
-    for first in range(0, len(found), _RANGES_AT_ONCE):
-        text = " ".join(found[first : first + _RANGES_AT_ONCE])
-        sysfs.write_attribute(directory / "bitmap_set_bits", text)
+    for batch in batched(ranges(bitmap.dirty), _RANGES_AT_ONCE):
+        sysfs.write_attribute(directory / "bitmap_set_bits", " ".join(batch))
     return True
 
 

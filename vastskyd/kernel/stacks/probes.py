@@ -4,11 +4,8 @@ import threading
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import TypeVar
 
 from vastskyd.kernel import sysfs
-
-T = TypeVar("T")
 
 _POLL_S = 0.01
 # Polls are counted instead of seconds, so that a busy host does not take a slow call for a hang.
@@ -19,7 +16,7 @@ _UNINTERRUPTIBLE_POLLS = 5
 _waiting: dict[str, threading.Thread] = {}
 
 
-def probe(key: str, act: Callable[[], T]) -> T | None:
+def probe[T](key: str, act: Callable[[], T]) -> T | None:
     """Runs `act` in a thread of its own, which is abandoned if it waits. Returns None in that case,
     and after an OSError."""
     if (earlier := _waiting.get(key)) and earlier.is_alive():

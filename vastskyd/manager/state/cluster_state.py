@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, fields
 from functools import cached_property
 from itertools import groupby
 from operator import attrgetter, itemgetter
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -37,8 +37,6 @@ from vastskyd.model.errors import DECODE_ERRORS, DamagedError, NotFoundError
 from vastskyd.model.ids import ClusterId, DiskId, ExtentId, JobId, NodeId, VolumeId
 from vastskyd.model.protocol.levels import LEVEL
 from vastskyd.model.record import Record
-
-R = TypeVar("R", bound=Record)
 
 NO_CLUSTER = (
     "create a cluster with `vastskyctl cluster init --single`, or join one with `vastskyctl join "
@@ -273,7 +271,7 @@ class Transaction(ClusterState):
         self._originals.setdefault((kind, str(key)), old)
         self._follow(old, record)
 
-    def update(self, record: R, **changes: object) -> R:
+    def update[R: Record](self, record: R, **changes: object) -> R:
         """Stores and returns the record with these changes."""
         self.put(changed := msgspec.structs.replace(record, **changes))
         return changed

@@ -1,8 +1,8 @@
 """Decodes the manager's records in batches, with little memory overhead."""
 
 from collections.abc import Iterable, Iterator, Mapping
-from itertools import islice
-from typing import Any, TypeVar
+from itertools import batched
+from typing import Any
 
 import msgspec
 
@@ -12,20 +12,19 @@ from vastskyd.model.errors import DECODE_ERRORS, DamagedError
 from vastskyd.model.ids import DiskId, ExtentId, VolumeId
 from vastskyd.model.record import Record
 
-R = TypeVar("R", bound=Record)
-
 _AT_ONCE = 1000
 _ARRAY_32 = b"\xdd"  # MessagePack's array marker, followed by the number of elements
 
 
-def decode(record_type: type[R], rows: Iterable[tuple[str, str, bytes]]) -> Iterator[list[R]]:
+def decode[R: Record](
+    record_type: type[R], rows: Iterable[tuple[str, str, bytes]]
+) -> Iterator[list[R]]:
     """Yields the records of these rows in batches.
 
     Raises DamagedError with the kind and key of an unreadable record.
     """
     decoder = msgspec.msgpack.Decoder(list[record_type])  # type: ignore[valid-type]
-    rows = iter(rows)
-    while some := list(islice(rows, _AT_ONCE)):
+    for some in batched(rows, _AT_ONCE):
         head = _ARRAY_32 + len(some).to_bytes(4, "big")
         try:
             yield decoder.decode(head + b"".join([content for _, _, content in some]))
@@ -33,7 +32,7 @@ def decode(record_type: type[R], rows: Iterable[tuple[str, str, bytes]]) -> Iter
             yield [_decode_one(record_type, *row) for row in some]
 
 
-def _decode_one(record_type: type[R], kind: str, key: str, content: bytes) -> R:
+def _decode_one[R: Record](record_type: type[R], kind: str, key: str, content: bytes) -> R:
     try:
         return msgspec.msgpack.decode(content, type=record_type)
     except DECODE_ERRORS as error:

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable, Mapping
 from enum import Enum, auto
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -16,9 +16,6 @@ from vastskyd.model.metrics import Metric, Steps
 from vastskyd.model.protocol.host_inventory import StackInventory
 from vastskyd.model.record import Record
 from vastskyd.model.state.desired_state import VolumeSpec
-
-C = TypeVar("C")
-"""PlanningContext, which holds the extensions and therefore cannot be imported here."""
 
 
 class Phase(Enum):
@@ -42,7 +39,7 @@ Progress = tuple[int, str]
 """The bytes that are done, and the current activity or obstacle."""
 
 
-class JobType(msgspec.Struct, Generic[C], frozen=True):
+class JobType[C](msgspec.Struct, frozen=True):
     """The functions for the running jobs of one kind. manager/job_table.py has examples."""
 
     progress: Callable[[C, Job], Progress]
@@ -73,8 +70,11 @@ Recovered = tuple[Volume, tuple[str, ...]]
 """A rebuilt volume, and notes for the user."""
 
 
-class Extension(msgspec.Struct, Generic[C], frozen=True):
-    """A feature's tables and hooks. All are optional, and all functions are pure."""
+class Extension[C](msgspec.Struct, frozen=True):
+    """A feature's tables and hooks. All are optional, and all functions are pure.
+
+    `C` is PlanningContext, which holds the extensions and therefore cannot be imported here.
+    """
 
     commands: Mapping[type[Record], Callable[[C, Any], Record | None]] = {}
     queries: Mapping[type[Record], Callable[[C, Any], Record]] = {}

@@ -5,7 +5,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable
 from copy import copy
 from operator import attrgetter
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from vastskyd.manager.state.layered_table import LayeredTable
 from vastskyd.model.ages import reversions
@@ -16,9 +16,6 @@ from vastskyd.model.id_numbers import number_of
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.record import Record
 from vastskyd.model.state.needs import Requirements, requirements_of
-
-K = TypeVar("K")
-T = TypeVar("T")
 
 GROWN_POOL = "grown pool"
 """The tag of volumes without snapshots whose pool has been extended or added."""
@@ -286,16 +283,16 @@ class Indexes:
             self.in_work -= {extent.id}
 
 
-def _with(members: frozenset[T], member: T, is_wanted: object) -> frozenset[T]:
+def _with[T](members: frozenset[T], member: T, is_wanted: object) -> frozenset[T]:
     return members if bool(is_wanted) == (member in members) else _toggled(members, member)
 
 
-def _toggled(members: frozenset[T], member: T) -> frozenset[T]:
+def _toggled[T](members: frozenset[T], member: T) -> frozenset[T]:
     """Faster than `^`, which may insert the members one by one."""
     return members - {member} if member in members else members | {member}
 
 
-def _toggle(index: dict[K, frozenset[T]], keys: Iterable[K], member: T) -> None:
+def _toggle[K, T](index: dict[K, frozenset[T]], keys: Iterable[K], member: T) -> None:
     """Adds the member to the groups that lack it, and removes it from the others."""
     for key in keys:
         index[key] = _toggled(index.get(key, frozenset()), member)

@@ -1,13 +1,9 @@
 """Keeps uncommitted changes to a large table in an overlay."""
 
 from collections.abc import ItemsView, Iterable, Iterator, KeysView, ValuesView
-from typing import TypeVar
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 
-class LayeredTable(dict[K, V]):
+class LayeredTable[K, V](dict[K, V]):
     """An overlay on `base`, which stays unchanged until `merge`. Copying the records of a large
     cluster would take longer than most changes.
 

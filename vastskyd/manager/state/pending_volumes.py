@@ -6,7 +6,6 @@ may be too large, which costs time, but is never too small.
 
 from collections.abc import Callable, Collection, Container, Iterable, Iterator
 from itertools import chain, filterfalse, islice
-from typing import TypeVar
 
 from vastskyd.manager.state.cluster_state import Change, ClusterState, Transaction
 from vastskyd.manager.state.groups.members import members_of
@@ -19,8 +18,6 @@ from vastskyd.model.cluster.records import Cluster, Node, Volume
 from vastskyd.model.ids import NodeId, VolumeId
 from vastskyd.model.record import Record
 from vastskyd.model.state.reported_state import ExtentCondition
-
-K = TypeVar("K")
 
 # Requests wait during a pass. The rules take about 0.1 s for _VOLUMES_AT_ONCE volumes, and checking
 # that _RESTING_AT_ONCE others are at rest takes half of that.
@@ -361,7 +358,7 @@ def _clones_of(volume: Volume) -> list[VolumeId]:
     return [each.clone for each in volume.pool.clones] if volume.pool else []
 
 
-def _take_first(items: dict[K, None], number: int) -> dict[K, None]:
+def _take_first[K](items: dict[K, None], number: int) -> dict[K, None]:
     taken = dict.fromkeys(islice(items, number))
     for item in taken:
         del items[item]

@@ -7,7 +7,6 @@ do not shift the others.
 from bisect import bisect_right
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import islice
-from typing import TypeVar
 
 import msgspec
 
@@ -15,15 +14,12 @@ from vastskyd.model.api.requests import PAGE_MAX, Paged
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.record import Record
 
-T = TypeVar("T")
-R = TypeVar("R", bound=Record)
-
 NESTED_MAX = 5000
 """A page ends once its items have this many parts, such as legs and snapshots. That bounds the time
 for which it occupies the manager, and the size of the message."""
 
 
-def page(
+def page[T](
     items: Iterable[T],
     key: Callable[[T], str],
     request: Paged,
@@ -36,7 +32,7 @@ def page(
     return tuple(shown), token
 
 
-def page_in_order(
+def page_in_order[T](
     items: Iterable[tuple[str, T]], request: Paged, nested: Callable[[T], int] = lambda _: 0
 ) -> tuple[list[T], str]:
     """Like `page`, for (token, item) pairs that are already sorted and start after the request's
@@ -65,7 +61,7 @@ def check_limit(request: Paged) -> None:
         )
 
 
-def joined(first: R, then: R) -> R:
+def joined[R: Record](first: R, then: R) -> R:
     fields = msgspec.structs.asdict(first).items()
     lists = {name: each + getattr(then, name) for name, each in fields if isinstance(each, tuple)}
     return msgspec.structs.replace(then, **lists)

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from vastskyd.objects.errors import UnavailableError
-from vastskyd.objects.index.database import TRUST_S, Args, Database, Session, T
+from vastskyd.objects.index.database import TRUST_S, Database, Session
 from vastskyd.objects.threads import Threads
 
 FILE_NAME: Final = "lease"
@@ -73,7 +73,7 @@ class LeasedIndex:
     async def open(self, wait_s: float, *, create: bool) -> None:
         await self._index.open(wait_s, create=create)
 
-    async def read(
+    async def read[*Args, T](
         self, operation: Callable[[Session, *Args], Coroutine[Any, Any, T]], *args: *Args
     ) -> T:
         await self._lease.check()
@@ -81,7 +81,7 @@ class LeasedIndex:
 
     scan = read
 
-    async def write(
+    async def write[*Args, T](
         self, operation: Callable[[Session, *Args], Coroutine[Any, Any, T]], *args: *Args
     ) -> T:
         await self._lease.check()

@@ -73,7 +73,7 @@ class Workers:
     ) -> Listeners:
         """Returns the main process's sockets, without waiting for the workers. It forks, so it must
         precede threads and the event loop."""
-        count = process_count(settings.service, len(os.sched_getaffinity(0)))
+        count = process_count(settings.service, os.process_cpu_count() or 1)
         main = Listeners(_listen_for_control(directory / GATEWAY_SOCKET), ports)
 
         def run(own: Listeners) -> None:

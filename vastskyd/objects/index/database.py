@@ -6,12 +6,10 @@ because the database may repeat it. Its SQL is the same for SQLite and PostgreSQ
 
 import time
 from collections.abc import Callable, Coroutine, Iterable, Sequence
-from typing import Any, Final, Protocol, TypeVar, TypeVarTuple
+from typing import Any, Final, Protocol
 
 from vastskyd.objects.values import KEY_BYTES_MAX
 
-T = TypeVar("T")
-Args = TypeVarTuple("Args")
 Row = Sequence[Any]
 
 INTEGER_MAX: Final = 2**63 - 1
@@ -47,17 +45,17 @@ class Database(Protocol):
         """Waits up to `wait_s` for a server, and sets `store_id`. A missing index is created, or
         is a ConfigError."""
 
-    async def read(
+    async def read[*Args, T](
         self, operation: Callable[[Session, *Args], Coroutine[Any, Any, T]], *args: *Args
     ) -> T:
         """Runs an operation that sees every commit acknowledged before the call."""
 
-    async def scan(
+    async def scan[*Args, T](
         self, operation: Callable[[Session, *Args], Coroutine[Any, Any, T]], *args: *Args
     ) -> T:
         """Like `read`, for an operation that is too slow to run on the event loop."""
 
-    async def write(
+    async def write[*Args, T](
         self, operation: Callable[[Session, *Args], Coroutine[Any, Any, T]], *args: *Args
     ) -> T:
         """Runs an operation atomically and durably. After any Exception other than

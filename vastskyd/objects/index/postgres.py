@@ -21,7 +21,7 @@ import asyncpg
 
 from vastskyd.objects.errors import CommitUnknownError, ConfigError, NoSpaceError, UnavailableError
 from vastskyd.objects.index import database, schema, sets
-from vastskyd.objects.index.database import KEY_PADDING, Args, Row, Session, T, now_ms
+from vastskyd.objects.index.database import KEY_PADDING, Row, Session, now_ms
 
 log = logging.getLogger(__name__)
 TRUST_S = database.TRUST_S
@@ -347,7 +347,7 @@ class PostgresDatabase:
         if session.server != self._server or _clock_s() >= self._trusted_until_s:
             raise _RetryError("the server has not committed a recent heartbeat")
 
-    async def read(
+    async def read[*Args, T](
         self, operation: Callable[[Session, *Args], Coroutine[Any, Any, T]], *args: *Args
     ) -> T:
         return await self._run(operation, args, write=False)
@@ -359,12 +359,12 @@ class PostgresDatabase:
         volume can measure it, and has its own reserve."""
         return self._space != 0
 
-    async def write(
+    async def write[*Args, T](
         self, operation: Callable[[Session, *Args], Coroutine[Any, Any, T]], *args: *Args
     ) -> T:
         return await self._run(operation, args, write=True)
 
-    async def _run(
+    async def _run[T](
         self, operation: Callable[..., Coroutine[Any, Any, T]], args: Row, *, write: bool
     ) -> T:
         committing = False
@@ -414,7 +414,7 @@ class PostgresDatabase:
                 else:
                     self._drop(session)
 
-    async def _attempt(
+    async def _attempt[T](
         self,
         session: _Session,
         operation: Callable[..., Coroutine[Any, Any, T]],

@@ -11,7 +11,7 @@ from typing import Final
 import msgspec
 
 from vastskyd.objects.errors import CorruptError, InvalidArgumentError
-from vastskyd.objects.index.database import Row, T
+from vastskyd.objects.index.database import Row
 from vastskyd.objects.values import RECORD_BYTES_MAX, Attributes, BucketSettings, Checksum
 
 _ENCODER: Final = msgspec.msgpack.Encoder()
@@ -43,7 +43,7 @@ def encode(record: Attributes | BucketSettings, columns: Row = ()) -> bytes:
     return encoded + _crc(encoded, columns)
 
 
-def _decode(decoder: msgspec.msgpack.Decoder[T], encoded: bytes, columns: Row, owner: str) -> T:
+def _decode[T](decoder: msgspec.msgpack.Decoder[T], encoded: bytes, columns: Row, owner: str) -> T:
     try:
         if not encoded.endswith(_CRC, 0, -4) or encoded[-4:] == _crc(encoded[:-4], columns):
             return decoder.decode(encoded)

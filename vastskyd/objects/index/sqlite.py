@@ -26,7 +26,7 @@ from vastskyd.objects.errors import (
     UnavailableError,
 )
 from vastskyd.objects.index import schema, sqlite_space
-from vastskyd.objects.index.database import Args, Row, Session, T, entry_end
+from vastskyd.objects.index.database import Row, Session, entry_end
 from vastskyd.objects.threads import Threads
 
 FILE_NAME: Final = "index.sqlite"
@@ -193,7 +193,7 @@ class SqliteDatabase:
             os.close(self._lock_fd)
             self._lock_fd = -1
 
-    async def read(
+    async def read[*Args, T](
         self, operation: Callable[[Session, *Args], Coroutine[Any, Any, T]], *args: *Args
     ) -> T:
         deadline_s = time.monotonic() + self._wait_s
@@ -208,7 +208,7 @@ class SqliteDatabase:
                     raise _failure(error) from error
             await asyncio.sleep(_BUSY_RETRY_S)
 
-    async def scan(
+    async def scan[*Args, T](
         self, operation: Callable[[Session, *Args], Coroutine[Any, Any, T]], *args: *Args
     ) -> T:
         async def on_own_connection() -> T:
@@ -229,7 +229,7 @@ class SqliteDatabase:
             self._space_expires_s = time.monotonic() + _SPACE_CHECK_S
         return self._free_bytes >= reserve_bytes
 
-    async def write(
+    async def write[*Args, T](
         self, operation: Callable[[Session, *Args], Coroutine[Any, Any, T]], *args: *Args
     ) -> T:
         write = _Write(operation, args)

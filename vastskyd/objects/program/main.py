@@ -227,7 +227,7 @@ def _plan(options: dict[str, Any]) -> Plan:
 
 def _default_workers(store: StoreOptions) -> int:
     """Returns the number of workers: one with PostgreSQL, whose default is 100 connections."""
-    return 1 if store.index_url else min(len(os.sched_getaffinity(0)), 4)
+    return 1 if store.index_url else min(os.process_cpu_count() or 1, 4)
 
 
 def _spread_options(options: dict[str, Any]) -> SpreadOptions:

@@ -36,7 +36,7 @@ class Stream(NamedTuple):
     """The first piece is read in advance, so that its failure can still change the status."""
 
     first: bytes | FileRange
-    rest: AsyncGenerator[bytes | FileRange, None]
+    rest: AsyncGenerator[bytes | FileRange]
 
 
 class Reply(NamedTuple):

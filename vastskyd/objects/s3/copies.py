@@ -97,7 +97,7 @@ async def keep_alive(copy: Coroutine[Any, Any, Reply]) -> Reply:
     return task.result()
 
 
-async def _while_running(task: asyncio.Task[Reply]) -> AsyncGenerator[bytes, None]:
+async def _while_running(task: asyncio.Task[Reply]) -> AsyncGenerator[bytes]:
     """Yields nothing if the task ends in time for an ordinary response."""
     started = False
     try:

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Sequence
-from typing import NoReturn, TypeAlias
+from typing import NoReturn
 from xml.parsers import expat
 
 from vastskyd.objects.s3.errors import S3Error, unsupported
@@ -18,8 +18,8 @@ _LONG_TOKEN = re.compile(b"<[^<]{%d}" % TOKEN_BYTES_MAX)
 _NEUTRAL_ATTRIBUTE = re.compile("xmlns(:.+)?|.+:(type|schemaLocation)")
 _BLANKS = " \t\r\n"
 
-Content: TypeAlias = "str | bytes | int | bool | Sequence[tuple[str, Content]] | None"
-Children: TypeAlias = list[tuple[str, Content]]
+type Content = str | bytes | int | bool | Sequence[tuple[str, Content]] | None
+type Children = list[tuple[str, Content]]
 
 
 class Element:

@@ -2,7 +2,6 @@
 
 import re
 from base64 import b64decode, urlsafe_b64encode
-from typing import TypeVar
 from urllib.parse import quote
 
 from vastskyd.objects.s3 import policies
@@ -12,8 +11,6 @@ from vastskyd.objects.s3.documents import Children, Content
 from vastskyd.objects.s3.errors import S3Error
 from vastskyd.objects.s3.target import to_bytes
 from vastskyd.objects.values import ObjectInfo, Page, Summary
-
-Entry = TypeVar("Entry")
 
 _NEEDS_ENCODING = re.compile("[%+\x00-\x08\x0b-\x1f\ud800-\udfff\ufffe\uffff]")
 
@@ -37,7 +34,7 @@ class _Listing:
     def encode(self, key: bytes) -> str | bytes:
         return quote(key) if self._encoding else key
 
-    def next_key(self, page: Page[Entry]) -> Content:
+    def next_key[Entry](self, page: Page[Entry]) -> Content:
         return self.encode(page.next_key) if page.truncated else None
 
     def summary(self, entry: Summary | ObjectInfo, with_owner: bool) -> Children:
@@ -50,7 +47,9 @@ class _Listing:
             ("Owner", OWNER if with_owner else None),
         ]
 
-    def reply(self, root: str, page: Page[Entry], fields: Children, entries: Children) -> Reply:
+    def reply[Entry](
+        self, root: str, page: Page[Entry], fields: Children, entries: Children
+    ) -> Reply:
         common: Children = [
             ("Prefix", self.prefix if self.plain_prefix else self.encode(self.prefix)),
             ("Delimiter", self.encode(self.delimiter) or None),

@@ -2,6 +2,7 @@
 
 import asyncio
 from contextlib import aclosing
+from itertools import batched
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -159,7 +160,6 @@ async def delete_objects(call: Call) -> Reply:
     await call.store.get_bucket(call.bucket)
     deletions, quiet = parse_deletions(await call.read(LIST_BYTES_MAX))
     results: documents.Children = []
-    for start in range(0, len(deletions), _CONCURRENT_DELETIONS):
-        batch = deletions[start : start + _CONCURRENT_DELETIONS]
+    for batch in batched(deletions, _CONCURRENT_DELETIONS):
         results += await asyncio.gather(*(_delete_and_report(call, each) for each in batch))
     return xml("DeleteResult", [each for each in results if not quiet or each[0] == "Error"])

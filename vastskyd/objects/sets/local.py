@@ -14,7 +14,7 @@ import secrets
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from vastskyd.directories import sync_directory
 from vastskyd.objects.config import StoreOptions
@@ -24,7 +24,6 @@ from vastskyd.objects.sets.file_format import FileWriter
 from vastskyd.objects.threads import Threads
 
 log = logging.getLogger(__name__)
-T = TypeVar("T")
 _THREADS: Final = 16
 
 
@@ -49,7 +48,7 @@ class LocalSet:
     def path(self, name: str) -> str:
         return f"{self.root}/{file_format.relative_path(name)}"
 
-    async def call(self, function: Callable[..., T], *args: object) -> T:
+    async def call[T](self, function: Callable[..., T], *args: object) -> T:
         try:
             async with asyncio.timeout(self._options.wait_s):
                 return await self._threads.run(function, *args)
@@ -125,7 +124,7 @@ class LocalSet:
         self.accesses.update(reads=1, read_bytes=end - start)
         await self.call(self._on_file, file_format.verify, name, size, start, end)
 
-    def _on_file(self, function: Callable[..., T], name: str, *args: int) -> T:
+    def _on_file[T](self, function: Callable[..., T], name: str, *args: int) -> T:
         try:
             return function(self.path(name), *args)
         except FileNotFoundError:

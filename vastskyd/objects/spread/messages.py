@@ -1,7 +1,7 @@
 """Splits a byte stream into MessagePack-RPC requests, within limits. No I/O."""
 
 from collections.abc import Iterator, Sized
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 import msgpack
 
@@ -13,7 +13,6 @@ _INCOMPLETE: Final = object()
 _ARRAY_LENGTH_MAX: Final = 8
 # A valid request has at most three. Without a limit, each byte could allocate a list.
 _CONTAINERS_MAX: Final = 16
-_Container = TypeVar("_Container", bound=Sized)
 
 
 class ProtocolError(Exception):
@@ -68,7 +67,7 @@ class RequestParser:
             object_hook=self._count,
         )
 
-    def _count(self, container: _Container) -> _Container:
+    def _count[Container: Sized](self, container: Container) -> Container:
         self._containers += 1
         if self._containers > _CONTAINERS_MAX:
             raise ProtocolError("the message has too many arrays and maps")

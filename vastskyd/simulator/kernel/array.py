@@ -5,7 +5,6 @@ A failed leg is recorded on the others before the write that failed on it is ack
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
-from typing import TypeVar
 
 from vastskyd.model.units import GRAIN_BYTES, KIB, MD_DATA_OFFSET_BYTES
 from vastskyd.ports.md import MemberState
@@ -22,8 +21,6 @@ from vastskyd.simulator.kernel.blocks import (
     grains,
 )
 from vastskyd.simulator.loop import Signal
-
-T = TypeVar("T")
 
 DATA_GRAIN = MD_DATA_OFFSET_BYTES // GRAIN_BYTES
 SUPER_GRAIN = 0
@@ -336,14 +333,14 @@ class FakeArray(Block):
                 await self._clear_bits()
                 return
 
-    async def locked(self, act: Callable[[], T]) -> T:
+    async def locked[T](self, act: Callable[[], T]) -> T:
         """Runs `act` after pending superblock writes, like every change of an array: md holds its
         lock during those writes (drivers/md/md.c, md_update_sb).
         """
         async with self._lock:
             return act()
 
-    async def locked_io(self, act: Callable[[], Awaitable[T]]) -> T:
+    async def locked_io[T](self, act: Callable[[], Awaitable[T]]) -> T:
         """Holds md's lock during I/O on a leg (drivers/md/md.c, new_dev_store)."""
         async with self._lock:
             return await act()

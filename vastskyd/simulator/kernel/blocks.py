@@ -10,7 +10,7 @@ from collections import defaultdict
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator
 from dataclasses import dataclass, field
 from enum import Enum, auto
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -24,8 +24,6 @@ from vastskyd.simulator.kernel.contents import Contents
 from vastskyd.simulator.kernel.uevents import BlockTable
 from vastskyd.simulator.loop import Signal, context_of, delay
 from vastskyd.simulator.queues import RateQueue
-
-T = TypeVar("T")
 
 CALL_TIMEOUT_S = 10.0
 # Devices with more grains are copied and compared sparsely, in at least SPARSE_STEPS steps: a range
@@ -316,7 +314,7 @@ class KernelState:
             number += 1
         return f"{prefix}{number}"
 
-    def spawn(self, coro: Coroutine[Any, Any, T]) -> "asyncio.Task[T]":
+    def spawn[T](self, coro: Coroutine[Any, Any, T]) -> "asyncio.Task[T]":
         """Starts a kernel task, which outlives the calling daemon and ends with the power."""
         if self.dead:
             coro.close()
@@ -326,7 +324,7 @@ class KernelState:
         task.add_done_callback(self._ended)
         return task
 
-    async def call(
+    async def call[T](
         self,
         what: str,
         coro: Coroutine[Any, Any, T],

@@ -5,7 +5,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Coroutine
 from contextlib import AsyncExitStack
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 from weakref import WeakKeyDictionary
 
 from vastskyd.model.device_names import extent_dm_uuid
@@ -28,8 +28,6 @@ from vastskyd.simulator.kernel.blocks import (
 )
 from vastskyd.simulator.kernel.devicemapper.device import DmBlock
 from vastskyd.simulator.kernel.devicemapper.tables import LinearTable
-
-T = TypeVar("T")
 
 _TIMEOUT_S = 45.0
 _rewriting = WeakKeyDictionary[Block, asyncio.Lock]()
@@ -59,7 +57,7 @@ class DirectAccess(ABC):
     async def resume_extent(self, path: str, extent: ExtentId) -> None:
         await self._call(resume, path, extent)
 
-    async def _call(
+    async def _call[T](
         self, act: Callable[..., Coroutine[Any, Any, T]], path: str, *more: object
     ) -> T:
         async with self._door.step(f"disks.{act.__name__}"):

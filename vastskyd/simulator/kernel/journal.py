@@ -6,7 +6,6 @@ data for the device below, so a mirror copies and compares them.
 
 import asyncio
 from collections.abc import AsyncIterator
-from typing import TypeVar
 
 import msgspec
 
@@ -15,8 +14,6 @@ from vastskyd.simulator.kernel.array import SUPER_GRAIN
 from vastskyd.simulator.kernel.array_members import LegSuper, Member
 from vastskyd.simulator.kernel.blocks import Bio, Block, Op, grains
 from vastskyd.simulator.loop import Signal
-
-T = TypeVar("T")
 
 JOURNAL_MEMBER = -1
 # Space is reclaimed once this part of the ring is no longer needed (RECLAIM_MAX_FREE_SPACE_SHIFT).
@@ -46,7 +43,7 @@ def _packed(value: msgspec.Struct) -> int:
     return int.from_bytes(msgspec.json.encode(value))
 
 
-async def _read(block: Block, grain: int, kind: type[T]) -> T | None:
+async def _read[T](block: Block, grain: int, kind: type[T]) -> T | None:
     number = await block.submit(Bio(Op.READ, grain))
     assert isinstance(number, int)
     content = abs(number).to_bytes(-(-number.bit_length() // 8))

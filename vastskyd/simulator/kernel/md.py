@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Collection, Coroutine
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from vastskyd.kernel.md.arrays import MDADM_TIMEOUT_S
 from vastskyd.model.device_names import LegName
@@ -52,8 +52,6 @@ from vastskyd.simulator.kernel.raid1 import (
     reread,
 )
 
-T = TypeVar("T")
-
 BUSY_TIMEOUT_S = 3.0
 BUSY_RETRY_S = 0.05
 # md compares in pieces of this size.
@@ -67,7 +65,7 @@ class FakeMd:
         self._making = asyncio.Lock()
         self._plain = md_assembly.PlainStarts(kernel, door)
 
-    async def _change(self, array: FakeArray, what: str, work: Coroutine[Any, Any, T]) -> T:
+    async def _change[T](self, array: FakeArray, what: str, work: Coroutine[Any, Any, T]) -> T:
         """Makes a change, unless an earlier, abandoned one is still in progress."""
         return await self._kernel.call(what, work, CALL_TIMEOUT_S, exclusive_key=f"md:{array.path}")
 

@@ -5,16 +5,14 @@ the change event that udev makes up when a disk is closed after a write.
 """
 
 from collections.abc import Callable, Iterator
-from typing import Any, TypeVar
+from typing import Any
 
 from vastskyd.udev.disk_events import DiskEvents
-
-B = TypeVar("B")
 
 _Event = dict[str, str]
 
 
-class BlockTable(dict[str, B]):
+class BlockTable[B](dict[str, B]):
     """A kernel's block devices by name. `disks_changed` is called for each event after which
     vastskyd would scan the disks."""
 

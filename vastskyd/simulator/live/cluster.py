@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -28,9 +28,6 @@ from vastskyd.simulator.kernel.disk_port import FakeDisks
 from vastskyd.simulator.kernel.disks import DiskBlock, FakeMedia
 from vastskyd.simulator.loop import EPOCH_S, SimClock
 from vastskyd.simulator.world import DaemonPorts, World
-
-T = TypeVar("T")
-R = TypeVar("R", bound=Record)
 
 ALL_ROLES = (Role.MANAGER, Role.STORAGE, Role.HEAD)
 _HOSTS_MAX = 16
@@ -130,7 +127,7 @@ class LiveCluster(DaemonCluster):
         powered = (name for name, host in self.world.hosts.items() if host.powered)
         return next(powered, self.manager)
 
-    async def in_daemon(
+    async def in_daemon[T](
         self, call: Callable[[ClusterNode], Coroutine[Any, Any, T]], host: str = ""
     ) -> T:
         """Runs `call` as a task of a host's daemon, so that it dies with the daemon. The default is
@@ -147,7 +144,7 @@ class LiveCluster(DaemonCluster):
         off = not self.world.hosts[name].powered
         raise UnreachableError(f"{name} is down", hint=f"`sim poweron {name}`" if off else "")
 
-    async def ask(self, request: Record, answer_type: type[R]) -> R:
+    async def ask[R: Record](self, request: Record, answer_type: type[R]) -> R:
         """Repeats the request across the restarts of a change of managers, like node.daemon."""
         if isinstance(request, requests.ServeMount):
             await self._permit(request.units, request.mount_point)

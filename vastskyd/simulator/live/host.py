@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 from collections.abc import Callable, Coroutine, Iterator
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from vastskyd import __version__
 from vastskyd.model.api import requests, views
@@ -16,8 +16,6 @@ from vastskyd.simulator.cluster import CLUSTER, Shape
 from vastskyd.simulator.faults import DaemonCrash
 from vastskyd.simulator.live.cluster import DISK_BYTES, THREE_HOSTS, LiveCluster
 from vastskyd.simulator.live.loop import PacedLoop, in_thread
-
-T = TypeVar("T")
 
 _ADDRESSES = ("10.0.0.1", "10.0.1.1")  # of a world's first host
 _REAL_CLUSTER = "this needs a real cluster"
@@ -60,7 +58,7 @@ class SimulatedHost:
         """Runs a function or coroutine function in the cluster's thread and returns its result."""
         return self._call(self._apply(action))
 
-    def _call(self, coro: Coroutine[Any, Any, T]) -> T:
+    def _call[T](self, coro: Coroutine[Any, Any, T]) -> T:
         return asyncio.run_coroutine_threadsafe(coro, self._loop).result(_CALL_TIMEOUT_S)
 
     # --- in the cluster's thread -----------------------------------------------------------------
@@ -123,7 +121,7 @@ class SimulatedHost:
 
     # --- in the D-Bus service's thread -----------------------------------------------------------
 
-    async def _forward(self, coro: Coroutine[Any, Any, T]) -> T:
+    async def _forward[T](self, coro: Coroutine[Any, Any, T]) -> T:
         return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(coro, self._loop))
 
     async def apply(self, action: Callable[[LiveCluster], Any]) -> Any:

@@ -7,11 +7,8 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextvars import Context
-from typing import TypeVarTuple
 
 from vastskyd.simulator.loop import SimLoop, end_tasks
-
-Ts = TypeVarTuple("Ts")
 
 # Shorter waits model disk and network latency. Skipping them lets wipes and rebuilds run at the
 # speed of the CPU.
@@ -31,7 +28,7 @@ class PacedLoop(SimLoop):
         self._speed = speed
         self._woken = threading.Event()
 
-    def call_soon_threadsafe(
+    def call_soon_threadsafe[*Ts](
         self, callback: Callable[[*Ts], object], *args: *Ts, context: Context | None = None
     ) -> asyncio.Handle:
         handle: asyncio.Handle = self.call_soon(callback, *args, context=context)

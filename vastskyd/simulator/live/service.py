@@ -3,13 +3,11 @@
 import asyncio
 import contextlib
 from collections.abc import Coroutine, Iterator
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from vastskyd.dbus.backend import Cluster
 from vastskyd.dbus.server import DbusServer, serve
 from vastskyd.simulator.live.loop import in_thread
-
-T = TypeVar("T")
 
 _CALL_TIMEOUT_S = 60.0
 
@@ -28,7 +26,7 @@ class Service:
         self._loop = asyncio.new_event_loop()
         self._server: DbusServer | None = None
 
-    def call(self, coro: Coroutine[Any, Any, T]) -> T:
+    def call[T](self, coro: Coroutine[Any, Any, T]) -> T:
         return asyncio.run_coroutine_threadsafe(coro, self._loop).result(_CALL_TIMEOUT_S)
 
     def start(self) -> None:

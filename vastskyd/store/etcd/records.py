@@ -13,9 +13,9 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from itertools import islice
+from itertools import batched
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from vastskyd.model.errors import (
     ConflictError,
@@ -35,8 +35,6 @@ from vastskyd.store.etcd.followed_records import (
 from vastskyd.store.etcd.gateway import Gateway, Json, decoded, encoded
 from vastskyd.store.etcd.lead import Lead
 from vastskyd.store.etcd.local_copy import SUFFIX, LocalCopy
-
-T = TypeVar("T")
 
 _PUT_AT_ONCE: Final = 1000
 _READ_TIMEOUT_S: Final = 30.0
@@ -115,8 +113,7 @@ class EtcdRecords:
     def _fill(self, rows: Iterable[tuple[str, str, bytes]]) -> None:
         everything = {"key": encoded(RECORDS), "range_end": encoded(RECORDS_END)}
         self._gateway.call("kv/deleterange", everything, _READ_TIMEOUT_S)
-        rows = iter(rows)
-        while some := tuple(islice(rows, _PUT_AT_ONCE)):
+        for some in batched(rows, _PUT_AT_ONCE):
             puts = [
                 {"request_put": {"key": encoded(f"{RECORDS}{kind}/{key}"), "value": encoded(value)}}
                 for kind, key, value in some
@@ -233,5 +230,5 @@ def _commit_request(head: str, mark: bytes, puts: Puts, deletes: Deletes) -> Jso
     return {"compare": [compare], "success": operations}
 
 
-async def _run(threads: ThreadPoolExecutor, act: Callable[[], T]) -> T:
+async def _run[T](threads: ThreadPoolExecutor, act: Callable[[], T]) -> T:
     return await asyncio.get_running_loop().run_in_executor(threads, act)

@@ -19,7 +19,6 @@ from contextlib import suppress
 from functools import partial
 from itertools import compress
 from pathlib import Path
-from typing import TypeVar
 
 import msgspec
 
@@ -39,8 +38,6 @@ from vastskyd.transports.nbd.backend_identifier import format_path, parse_path
 from vastskyd.transports.nbd.handshake import Negotiated, negotiate
 from vastskyd.transports.nbd.netlink import Family
 from vastskyd.transports.nbd.sockets import SOCKETS
-
-T = TypeVar("T")
 
 # A dead device fails its I/O at once, and dm-multipath queues it. Waiting would not help, since the
 # device never gets another socket (drivers/block/nbd.c, wait_for_reconnect).
@@ -372,7 +369,7 @@ def _held(index: int) -> bool:
     return bool(sysfs.names(sysfs.BLOCK / f"nbd{index}" / "holders"))
 
 
-def _translate_errors(what: str, act: Callable[[], T]) -> T:
+def _translate_errors[T](what: str, act: Callable[[], T]) -> T:
     try:
         return act()
     except OSError as error:

@@ -12,9 +12,6 @@ CA = "ca-cert.pem"
 CERTIFICATE = "client-cert.pem"
 KEY = "client-key.pem"
 
-# ssl.OP_ENABLE_KTLS, which exists only since Python 3.12.
-_ENABLE_KTLS = 1 << 3
-
 # With TLS 1.3 and AES-GCM, GnuTLS (QEMU's) asks for new keys after 2^24 records (lib/record.c,
 # GNUTLS_CIPHER_FLAG_NO_REKEY in lib/algorithms/ciphers.c). The kernel has no part of the handshake
 # and fails the connection. With TLS 1.2 neither side does: both count records up to 2^64
@@ -37,7 +34,7 @@ def client_context(tls_dir: Path) -> ssl.SSLContext:
     context.set_ciphers(_CIPHERS)
     # `start` checks the name against the node's id, because Python ignores the CN.
     context.check_hostname = False
-    context.options |= _ENABLE_KTLS
+    context.options |= ssl.OP_ENABLE_KTLS
     try:
         context.load_verify_locations(tls_dir / CA)
         context.load_cert_chain(tls_dir / CERTIFICATE, tls_dir / KEY)

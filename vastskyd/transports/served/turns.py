@@ -23,7 +23,7 @@ STOP_WAIT_MAX_S = 20.0
 class Turns:
     def __init__(self, proc: Path, cpus: int = 0) -> None:
         self._stat = proc / "stat"
-        self._at_once = (cpus or len(os.sched_getaffinity(0))) + 1
+        self._at_once = (cpus or os.process_cpu_count() or 1) + 1
         self._queue = asyncio.Lock()
         self._ends_s: list[float] = []
         self._stops: set[asyncio.Timeout] = set()

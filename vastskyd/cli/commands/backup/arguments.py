@@ -2,20 +2,18 @@
 
 from collections.abc import Callable
 from contextlib import suppress
-from typing import TypeVar
+from typing import Any
 
 import click
 
 from vastskyd.cli.completion import backup_target_names, volume_names
 from vastskyd.cli.connect import Client
-from vastskyd.cli.options import F, not_empty, option
+from vastskyd.cli.options import not_empty, option
 from vastskyd.model.api import requests, views
 from vastskyd.model.errors import NotFoundError, VastskyError
 
-N = TypeVar("N", str, tuple[str, ...], str | None)
 
-
-def target_option(name: str, default_text: str) -> Callable[[F], F]:
+def target_option[F: Callable[..., Any]](name: str, default_text: str) -> Callable[[F], F]:
     """Declares --to or --from, which can both be spelled --target."""
     return option(
         name, "target", old_name="--target", metavar="TARGET", callback=not_empty,
@@ -58,7 +56,9 @@ def _parts(client: Client, name: str) -> dict[str, bool]:
     return {}
 
 
-def backup_name(ctx: click.Context, param: click.Parameter, value: N) -> N:
+def backup_name[N: (str, tuple[str, ...], str | None)](
+    ctx: click.Context, param: click.Parameter, value: N
+) -> N:
     """Click callback that rejects `data@`, as in data@"$TIME" with an unset variable, so that it
     cannot be mistaken for the latest backup."""
     for name in (value,) if isinstance(value, str) else value or ():
@@ -67,7 +67,9 @@ def backup_name(ctx: click.Context, param: click.Parameter, value: N) -> N:
     return not_empty(ctx, param, value)
 
 
-def _volume_name(ctx: click.Context, param: click.Parameter, value: N) -> N:
+def _volume_name[N: (str, tuple[str, ...], str | None)](
+    ctx: click.Context, param: click.Parameter, value: N
+) -> N:
     """Click callback that rejects the name of a snapshot or backup."""
     for name in (value,) if isinstance(value, str) else value or ():
         if "@" in name:
@@ -75,14 +77,14 @@ def _volume_name(ctx: click.Context, param: click.Parameter, value: N) -> N:
     return not_empty(ctx, param, value)
 
 
-def volumes_argument(*, required: bool = True) -> Callable[[F], F]:
+def volumes_argument[F: Callable[..., Any]](*, required: bool = True) -> Callable[[F], F]:
     return click.argument(
         "volumes", nargs=-1, required=required, metavar="VOLUME..." if required else "[VOLUME]...",
         callback=_volume_name, shell_complete=volume_names,
     )  # fmt: skip
 
 
-def volume_argument(*, required: bool = True) -> Callable[[F], F]:
+def volume_argument[F: Callable[..., Any]](*, required: bool = True) -> Callable[[F], F]:
     return click.argument(
         "volume", required=required, callback=_volume_name, shell_complete=volume_names
     )

@@ -2,7 +2,7 @@
 
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any
 
 import click
@@ -17,7 +17,7 @@ from vastskyd.cli.commands.backup.arguments import (
 from vastskyd.cli.commands.volume.arguments import ask_volume, followers_among
 from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import print_accepted, send_settings
-from vastskyd.cli.options import DURATION, F, RequestOptions, change_options, option
+from vastskyd.cli.options import DURATION, RequestOptions, change_options, option
 from vastskyd.cli.outcome import wants_json
 from vastskyd.cli.output.backup import describe_schedule
 from vastskyd.cli.output.text import format_time, print_json, summarize
@@ -30,7 +30,7 @@ _SETTINGS = ("every_s", "at", "time_zone", *KEEP_MEMBERS)
 _KEEP_MAX = 10_000
 
 
-def keep_options(command: F) -> F:
+def keep_options[F: Callable[..., Any]](command: F) -> F:
     for name in reversed(KEEP_MEMBERS):
         command = option(
             f"--{name.replace('_', '-')}", field=getattr(requests.SetBackupSchedule, name),

@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from typing import TypeVar
 
 import click
 
@@ -30,8 +29,6 @@ from vastskyd.model.errors import (
 )
 from vastskyd.model.ids import NodeId
 
-N = TypeVar("N", str, tuple[str, ...])
-
 
 def split_name(name: str) -> tuple[str, str]:
     """Splits a name into volume and snapshot. The snapshot is empty for a plain volume name.
@@ -43,7 +40,9 @@ def split_name(name: str) -> tuple[str, str]:
     return volume, snapshot
 
 
-def complete_name(ctx: click.Context, param: click.Parameter, value: N) -> N:
+def complete_name[N: (str, tuple[str, ...])](
+    ctx: click.Context, param: click.Parameter, value: N
+) -> N:
     """Click callback that rejects `data@`, as in data@"$DAY" with an unset variable, so that it
     cannot be mistaken for the volume."""
     for name in (value,) if isinstance(value, str) else value:
@@ -52,7 +51,9 @@ def complete_name(ctx: click.Context, param: click.Parameter, value: N) -> N:
     return not_empty(ctx, param, value)
 
 
-def _snapshot_name(ctx: click.Context, param: click.Parameter, value: N) -> N:
+def _snapshot_name[N: (str, tuple[str, ...])](
+    ctx: click.Context, param: click.Parameter, value: N
+) -> N:
     """Click callback that requires VOLUME@SNAPSHOT."""
     for name in (value,) if isinstance(value, str) else value:
         if "@" not in name:

@@ -5,7 +5,6 @@ Both wait for an unreachable manager, and neither changes a volume attached to a
 
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
 import click
 
@@ -19,8 +18,6 @@ from vastskyd.model.cluster.jobs import Job
 from vastskyd.model.cluster.records import AttachmentState, VolumeState
 from vastskyd.model.errors import BusyError, ConflictError, NotFoundError, UnreachableError
 from vastskyd.model.ids import NodeId
-
-T = TypeVar("T")
 
 POLL_S = 0.5
 # States in which the volume can be mounted. If it is stalled, reads may block.
@@ -173,7 +170,7 @@ def _view(client: Client, name: str) -> views.VolumeView:
     return _ask_manager(lambda: ask_volume(client, name))
 
 
-def _ask_manager(query: Callable[[], T]) -> T:
+def _ask_manager[T](query: Callable[[], T]) -> T:
     """Runs the query, converting ConflictError to UnreachableError so that callers retry. It means
     that the manager is rebuilding its database, or that this host has not joined a cluster yet."""
     try:
