@@ -67,36 +67,21 @@ from vastskyd.model.state.desired_state import (
 from vastskyd.model.state.reported_state import ExtentCondition, ExtentStatus
 from vastskyd.model.units import SECTOR_BYTES, align_up
 
-# Constants, because Python 3.11 takes longer to find an enum's member than to compare with it, and
-# these are compared for each extent of a large cluster.
-_RELEASED = ExtentState.RELEASED
-_LEG_FAILED = LegState.FAILED
-_BEHIND = LegState.BEHIND
-_IN_SYNC = LegState.IN_SYNC
-_JOINING = LegState.JOINING
-_ATTACHED = AttachmentState.ATTACHED
-_UNFENCED = AttachmentState.UNFENCED
-_ABSENT = ExtentPresence.ABSENT
-_PRESENT = ExtentPresence.PRESENT
-_READY = ExtentCondition.READY
-_DISK_FAILED = DiskState.FAILED
-_NBD = Transport.NBD
 _NO_DISK, _NO_NODE = DiskId(""), NodeId("")
-_ISCSI = Transport.ISCSI
 
 
 def extent_spec(context: PlanningContext, disk: Disk, extent: Extent) -> ExtentSpec:
     volume, segment, leg = context.records.leg_of(extent) or (None, None, None)
-    released = extent.state is _RELEASED or volume is None
+    released = extent.state is ExtentState.RELEASED or volume is None
     attachment = None if volume is None or released else volume.attachment
     in_pool = source_volume(extent.disk) is not None
-    failed = leg is not None and leg.state is _LEG_FAILED
-    to, transport = None, _NBD if leg is None else leg.transport
-    if attachment and attachment.state is not _UNFENCED and not failed:
+    failed = leg is not None and leg.state is LegState.FAILED
+    to, transport = None, Transport.NBD if leg is None else leg.transport
+    if attachment and attachment.state is not AttachmentState.UNFENCED and not failed:
         to = attachment.head
         if to == disk.node and not in_pool:
             if volume and segment and leg and is_looped_back(context, volume, segment, leg, disk):
-                transport = _NBD
+                transport = Transport.NBD
             else:
                 to = None
     return ExtentSpec(
@@ -106,7 +91,7 @@ def extent_spec(context: PlanningContext, disk: Disk, extent: Extent) -> ExtentS
         length_bytes=extent.length_bytes,
         volume=extent.volume,
         segment=extent.segment,
-        presence=_ABSENT if released else _PRESENT,
+        presence=ExtentPresence.ABSENT if released else ExtentPresence.PRESENT,
         wipe_first=extent.wipe_first,
         epoch=0 if volume is None else volume.epoch,
         head=to,
@@ -148,7 +133,7 @@ def _unwiped(
 def _target_sector_bytes(volume: Volume, transport: Transport) -> int:
     """Returns the sector size that the storage host has to set. With NBD the head does, and with
     NVMe it is the disk's."""
-    return volume.sector_bytes or SECTOR_BYTES if transport is _ISCSI else 0
+    return volume.sector_bytes or SECTOR_BYTES if transport is Transport.ISCSI else 0
 
 
 def _recovery_metadata(
@@ -404,7 +389,7 @@ def _leg_spec(
     context, head, volume, attachment = on
     extent = context.records.extents.get(leg.extent)
     disk = context.records.disk_of(leg.extent)
-    if leg.state is _LEG_FAILED or extent is None or disk is None:
+    if leg.state is LegState.FAILED or extent is None or disk is None:
         return None
     node = context.records.nodes[disk.node]
     node_status = context.node_status[node.id]
@@ -413,17 +398,17 @@ def _leg_spec(
     # can be killed before the volume is removed, but another volume stacked on it cannot.
     own = node.id == head.id and source_volume(extent.disk) is None
     local = own and not is_looped_back(context, volume, segment, leg, disk)
-    transport = _NBD if own else leg.transport
+    transport = Transport.NBD if own else leg.transport
     # Even a head that shuts down too must know it, because its programs may outlast that host.
     departing = _should_leave(node, segment, leg) and node.id != head.id
     ready = _is_ready(status, attachment, None if local else (head.id, transport))
-    returned = leg.state is _BEHIND and ready and node_status.online and not departing
+    returned = leg.state is LegState.BEHIND and ready and node_status.online and not departing
     ready = ready and ((is_admitted and not departing) or _is_needed(context, volume, segment, leg))
     if not node_status.seen and not local:
         ready = was_exported(attachment, leg)
     has_started = ready and segment.initialised and node_status.fresh
     is_assumed = ready and segment.initialised and not node_status.seen
-    is_starting = leg.state is _IN_SYNC and not has_started
+    is_starting = leg.state is LegState.IN_SYNC and not has_started
     omitted = (
         is_starting and segment.initialised and is_omitted(context, volume, segment, leg.extent)
     )
@@ -438,7 +423,7 @@ def _leg_spec(
         export_name=export_name(leg.extent, attachment.export_key),
         length_bytes=extent.length_bytes,
         condemned=is_condemned(context.records, leg.extent, status.condition if status else None),
-        failed=disk.state is _DISK_FAILED,
+        failed=disk.state is DiskState.FAILED,
         leaving=leg.extent == leaving,
         port=node.port,
         in_maintenance=node.maintenance is not None,
@@ -461,7 +446,7 @@ def _leg_spec(
 def _should_leave(node: Node, segment: Segment, leg: Leg) -> bool:
     """A parity leg would need a full rebuild, which a shutdown of all hosts cannot wait for."""
     plan = node.maintenance
-    is_kept = keeps_parity(plan) and segment.parity and leg.state is _IN_SYNC
+    is_kept = keeps_parity(plan) and segment.parity and leg.state is LegState.IN_SYNC
     return gives_up_legs(plan) and not is_kept
 
 
@@ -477,7 +462,7 @@ def _is_ready(
     """`export` is None for a leg that the head uses directly."""
     return (
         status is not None
-        and status.condition is _READY
+        and status.condition is ExtentCondition.READY
         and status.epoch == attachment.epoch
         and (export is None or (status.exported_to, status.transport) == export)
     )
@@ -485,7 +470,7 @@ def _is_ready(
 
 def _is_needed(context: PlanningContext, volume: Volume, segment: Segment, leg: Leg) -> bool:
     """Returns whether the leg is complete, or a parity array can start only with further legs."""
-    if (is_complete := leg.state in (_IN_SYNC, _JOINING)) or segment.parity is None:
+    if (is_complete := leg.state in (LegState.IN_SYNC, LegState.JOINING)) or segment.parity is None:
         return is_complete
     status = volume_status(context, volume)
     refused = status.segments if status and status.error_code == ConflictError.code else ()
@@ -518,6 +503,8 @@ def _is_suspect(on: _Attached, segment: Segment, node: NodeId) -> bool:
     context, _, volume, attachment = on
     was_unclean = node in volume.unclean_heads and not attachment.forced
     if node == attachment.head and (not attachment.mending or has_readers(volume)):
-        is_unknown = attachment.state is _ATTACHED or not context.node_status[node].fresh
+        is_unknown = (
+            attachment.state is AttachmentState.ATTACHED or not context.node_status[node].fresh
+        )
         was_unclean |= is_unknown or has_rebooted(context, attachment)
     return was_unclean and may_have_suspects(volume, segment)

@@ -31,15 +31,6 @@ from vastskyd.model.cluster.uses import UseState
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.state.reported_state import ExtentCondition, ExtentStatus
 
-# Constants, because Python 3.11 takes longer to find an enum's member than to compare with it, and
-# these are compared for each extent of a large cluster.
-_AVAILABLE = VolumeState.AVAILABLE
-_ATTACHED = AttachmentState.ATTACHED
-_IN_SYNC = LegState.IN_SYNC
-_ONLINE = DiskState.ONLINE
-_READY = ExtentState.READY
-_REPORTED_READY = ExtentCondition.READY
-
 
 def _changes_cache(context: PlanningContext, volume: Volume) -> bool:
     if not volume.cached:
@@ -98,7 +89,7 @@ class RestJudge:
     def has_work(self, volume: Volume) -> bool:
         """Returns whether the volume needs attention, apart from its attachment and its legs."""
         return bool(
-            volume.state is not _AVAILABLE
+            volume.state is not VolumeState.AVAILABLE
             or volume.scrub is not None
             or volume.lost_ranges
             or ((volume.lacks_blocks or volume.holders) and volume.attachment is not None)
@@ -158,12 +149,12 @@ class RestJudge:
             if (
                 disk is None
                 or extent is None
-                or leg.state is not _IN_SYNC
+                or leg.state is not LegState.IN_SYNC
                 or leg.moving_to is not None
                 or leg.transport is not volume.transport
-                or extent.state is not _READY
+                or extent.state is not ExtentState.READY
                 or extent.damaged
-                or disk.state is not _ONLINE
+                or disk.state is not DiskState.ONLINE
                 or disk.hung
             ):
                 break
@@ -173,14 +164,18 @@ class RestJudge:
                     break
             elif (
                 status := statuses.get(leg.extent)
-            ) is None or status.condition is not _REPORTED_READY:
+            ) is None or status.condition is not ExtentCondition.READY:
                 break
             found.append(disk)
         return found
 
     def _is_in_use(self, volume: Volume, attachment: Attachment) -> bool:
         """Returns whether the volume's head uses all of its legs, as far as is known."""
-        if attachment.state is not _ATTACHED or attachment.mending or attachment.is_in_transit:
+        if (
+            attachment.state is not AttachmentState.ATTACHED
+            or attachment.mending
+            or attachment.is_in_transit
+        ):
             return False
         if volume.serving and volume.serving.digest() != attachment.history.working_settings:
             return False

@@ -51,15 +51,6 @@ _SKEW_MAX_S = 30.0
 _SETTLED_S = 15.0
 
 
-# Constants, because Python 3.11 takes longer to find an enum's member than to compare with it, and
-# these are compared for each extent of a large cluster.
-_ATTACHED = AttachmentState.ATTACHED
-_IN_SYNC = LegState.IN_SYNC
-_ACTIVE = VolumeCondition.ACTIVE
-_LEG_ACTIVE = LegCondition.ACTIVE
-_READY = ExtentCondition.READY
-
-
 class NodeStatus(msgspec.Struct, frozen=True):
     """What the manager knows of a node.
 
@@ -270,8 +261,8 @@ def was_exported(attachment: Attachment, leg: Leg) -> bool:
     This is assumed until its host reports. If the assumption is wrong, the host refuses the head,
     because the export's name contains the attachment's key.
     """
-    in_use = attachment.state is _ATTACHED and not attachment.forced
-    return in_use and leg.state is _IN_SYNC
+    in_use = attachment.state is AttachmentState.ATTACHED and not attachment.forced
+    return in_use and leg.state is LegState.IN_SYNC
 
 
 def is_exported_as_assumed(volume: Volume, status: ExtentStatus | None) -> bool:
@@ -293,7 +284,7 @@ def is_in_full_use(volume: Volume, status: VolumeStatus | None) -> bool:
         status is None
         or volume.attachment is None
         or status.epoch != volume.attachment.epoch
-        or status.condition is not _ACTIVE
+        or status.condition is not VolumeCondition.ACTIVE
         or (volume.remount is not None and volume.remount.previous is not None)
         or (volume.serving is not None and _needs_attention(volume.serving, status.service))
     ):
@@ -302,7 +293,7 @@ def is_in_full_use(volume: Volume, status: VolumeStatus | None) -> bool:
         leg.extent
         for segment in status.segments
         for leg in segment.legs
-        if leg.condition is _LEG_ACTIVE and not leg.away and not leg.message
+        if leg.condition is LegCondition.ACTIVE and not leg.away and not leg.message
     }
     return at_work.issuperset([leg.extent for s in volume.active_segments() for leg in s.legs])
 
@@ -339,7 +330,7 @@ class SharedStatuses:
         for status in statuses:
             known = extents.get(status.id)
             extent = status.id if known is None else known.id
-            is_plain = status.condition is _READY and not status.message
+            is_plain = status.condition is ExtentCondition.READY and not status.message
             if is_plain and not status.done_bytes:
                 key = (status.epoch, status.set_revision, status.exported_to, status.transport)
                 shared = ready.get(key)
