@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from vastskyd.manager.state.layered_table import LayeredTable
+from vastskyd.manager.state.tables.layered_table import LayeredTable
 
 KEYS = st.integers(0, 5)
 

@@ -16,9 +16,9 @@ from vastskyd.manager.rules.scope import SWEEP_MIN_S, SWEEP_PER_VOLUME_S
 from vastskyd.manager.service import Manager
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.indexes import Indexes
 from vastskyd.manager.state.pending_volumes import PendingVolumes
 from vastskyd.manager.state.space.balancing import Balancing
+from vastskyd.manager.state.tables.indexes import Indexes
 from vastskyd.model.changes import changed_keys
 from vastskyd.model.ids import NodeId
 from vastskyd.model.memo import Memo

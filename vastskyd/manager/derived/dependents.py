@@ -7,7 +7,7 @@ import msgspec
 from vastskyd.manager.derived.extent_sources import readable_extents
 from vastskyd.manager.state.cluster_state import Change, ClusterState
 from vastskyd.manager.state.groups.members import main_of
-from vastskyd.manager.state.indexes import standby_legs
+from vastskyd.manager.state.tables.indexes import standby_legs
 from vastskyd.model.clone_sources import source_volume
 from vastskyd.model.cluster.backups import BackupTask
 from vastskyd.model.cluster.disks import Disk, Extent, ExtentState

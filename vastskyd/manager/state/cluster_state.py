@@ -11,9 +11,9 @@ from typing import Any
 
 import msgspec
 
-from vastskyd.manager.state.decoding import SharedIds, decode
-from vastskyd.manager.state.indexes import Indexes
-from vastskyd.manager.state.layered_table import LayeredTable
+from vastskyd.manager.state.tables.decoding import SharedIds, decode
+from vastskyd.manager.state.tables.indexes import Indexes
+from vastskyd.manager.state.tables.layered_table import LayeredTable
 from vastskyd.model.clone_sources import source_disk, source_volume
 from vastskyd.model.cluster.backups import BackupTarget, BackupTask
 from vastskyd.model.cluster.disks import Disk, DiskState, Extent

@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from vastskyd.manager.state.cluster_state import ClusterState
-from vastskyd.manager.state.indexes import identity_tag
+from vastskyd.manager.state.tables.indexes import identity_tag
 from vastskyd.model.cluster.backups import BackupPlan
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.ids import VolumeId

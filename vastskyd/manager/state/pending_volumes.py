@@ -9,8 +9,8 @@ from itertools import chain, filterfalse, islice
 
 from vastskyd.manager.state.cluster_state import Change, ClusterState, Transaction
 from vastskyd.manager.state.groups.members import members_of
-from vastskyd.manager.state.layered_table import LayeredTable
 from vastskyd.manager.state.node_status import NodeStatus, is_exported_as_assumed, is_in_full_use
+from vastskyd.manager.state.tables.layered_table import LayeredTable
 from vastskyd.model.changes import changed_keys
 from vastskyd.model.cluster.backups import BackupTask
 from vastskyd.model.cluster.disks import Disk, Extent

@@ -17,12 +17,12 @@ from vastskyd.manager.state.cluster_state import Transaction
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.extension import JobType
 from vastskyd.manager.state.identities import inherited_plans
-from vastskyd.manager.state.indexes import GROWN_POOL
 from vastskyd.manager.state.leg_status import may_be_outdated, recorded_legs, volume_status
 from vastskyd.manager.state.pools import allocated, is_thin, pool_report, thin_data_bytes
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.manager.state.space.thin_reserve import free_by_domain, usable_bytes, with_all_legs
 from vastskyd.manager.state.split_brains import check_one_history
+from vastskyd.manager.state.tables.indexes import GROWN_POOL
 from vastskyd.manager.state.volumes import WAIT_HINT, check_detached
 from vastskyd.model.api.requests import CloneVolume, CompactVolume
 from vastskyd.model.api.views import VolumeView

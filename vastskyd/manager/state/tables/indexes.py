@@ -7,7 +7,7 @@ from copy import copy
 from operator import attrgetter
 from typing import Any, Final
 
-from vastskyd.manager.state.layered_table import LayeredTable
+from vastskyd.manager.state.tables.layered_table import LayeredTable
 from vastskyd.model.ages import reversions
 from vastskyd.model.cluster.disks import Disk, DiskState, Extent, ExtentState
 from vastskyd.model.cluster.labels import selectors

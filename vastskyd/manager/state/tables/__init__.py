@@ -1,0 +1,1 @@
+"""How the tables of records are decoded, layered and indexed in memory."""
