@@ -103,7 +103,7 @@ def test_functions_of_the_walk_throughs_exist() -> None:
     for function, file in rows:
         *owner, name = function.split(".")
         source = (TOP / "vastskyd" / file).read_text()
-        assert re.search(rf"^ *(?:async )?def {name}\(", source, re.M), (function, file)
+        assert re.search(rf"^ *(?:async )?def {name}[(\[]", source, re.M), (function, file)
         assert all(f"\nclass {each}" in source for each in owner), (function, file)
 
 
