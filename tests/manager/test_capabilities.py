@@ -68,6 +68,13 @@ def test_a_linear_volume_fails_over_only_to_a_known_kernel(head: NodeId | None) 
     assert failover_volume(context, request).state is JobState.RUNNING
 
 
+def test_a_head_without_parity_is_refused_as_a_standby_head() -> None:
+    context = with_volume(**PARITY)
+    other_reports(context)
+    with pytest.raises(ConflictError, match="parity is not supported on h2"):
+        set_standby(context, requests.SetStandby(volume="v", heads=(OTHER,)))
+
+
 def test_a_standby_head_blocks_only_new_settings_that_it_lacks() -> None:
     context = with_volume(standby=(OTHER,))
     other_reports(context)

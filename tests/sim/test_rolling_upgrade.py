@@ -125,6 +125,19 @@ def test_a_host_of_the_previous_release_joins_only_until_a_new_feature_is_used(
     simulate(body, one_manager)
 
 
+def test_a_request_that_the_previous_leader_has_executed_is_not_repeated() -> None:
+    async def body(cluster: SimCluster) -> None:
+        job = await cluster.do(request := replace(PLAIN, idempotency_key="once"))
+        cluster.world.power_cut("n1")
+        records = Transaction(load(cluster.records.load()))
+        records.update(records.remembered["once"], digest="5a" * 32)
+        cluster.records.commit(records.puts(), records.deletes())
+        cluster.power_on("n1")
+        assert (await cluster.ask(request)).job.id == job.id
+
+    simulate(body, one_manager)
+
+
 def test_the_records_of_a_later_release_are_refused() -> None:
     def stored(level: int) -> dict[str, dict[str, bytes]]:
         (records := Transaction(load({}))).put(MinimumLevel(level=level))

@@ -199,12 +199,4 @@ MUTANTS = (
         ("spec is None or spec.head is None or spec.epoch != split.epoch:", "False:"),
         f"{_DIRECT}fencing_ends_the_direct_reads",
     ),
-    mutant(
-        "older-standby-accepted",
-        "a head that cannot attach a volume is accepted as its standby",
-        "vastskyd/manager/commands/settings.py",
-        ("check_heads(context, volume, heads)", "pass"),
-        "tests/manager/test_capabilities.py"
-        "::test_an_older_host_is_refused_as_a_standby_head_and_as_a_manager",
-    ),
 )

@@ -79,7 +79,7 @@ MUTANTS = (
         "key-for-anything",
         "a reused idempotency key returns another request's result",
         _ACTS,
-        ("if before.digest != _digest(request):", "if False:"),
+        ("if before.digest != _digest(request) and", "if False and"),
         f"{_ASKED}::test_the_same_key_twice_is_done_once_also_by_the_next_manager",
     ),
     mutant(

@@ -18,13 +18,6 @@ MUTANTS = (
         "tests/sim/test_protection_flag.py::test_protected_index_protects_the_whole_store",
     ),
     mutant(
-        "mkfs-on-a-protected-volume",
-        "a protected volume with a damaged superblock is formatted",
-        "vastskyd/model/api/classification.py",
-        ("(_VOLUME, _may_format)", "(_VOLUME, _never)"),
-        "tests/sim/test_protection_flag.py::test_an_older_head_is_not_asked_to_format",
-    ),
-    mutant(
         "deletion-under-cut-off-head",
         "a volume is deleted although its head may only be cut off with the legs",
         "vastskyd/manager/commands/volumes.py",
@@ -132,8 +125,8 @@ MUTANTS = (
     mutant(
         "older-steps-format-protected-data",
         "after an upgrade, --mkfs runs steps that do not check a protected volume",
-        "vastskyd/transports/served/plan.py",
-        ("if checks_blank(new) and not checks_blank(old):", "if False:"),
+        "vastskyd/transports/served/target.py",
+        ("self._directory(old.volume).has_outdated_steps() or ", ""),
         "tests/transports/test_served.py"
         "::test_steps_of_an_older_release_do_not_format_a_protected_volume",
     ),

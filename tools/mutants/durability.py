@@ -455,13 +455,6 @@ MUTANTS = (
         "tests/sim/test_transports.py::test_permission_lasts_while_a_leg_is_unencrypted",
     ),
     mutant(
-        "older-head-gets-unencrypted-volume",
-        "a volume fails over to a head that refuses iSCSI in a cluster with TLS",
-        "vastskyd/manager/state/node_status.py",
-        ("if bypasses_tls and", "if False and"),
-        "tests/sim/test_transports.py::test_older_head_is_chosen_only_without_tls",
-    ),
-    mutant(
         "login-after-undrained-writes",
         "a write of an aborted iSCSI session can overtake those of the next one",
         "vastskyd/transports/iscsi/initiator.py",

@@ -12,7 +12,7 @@ MUTANTS = (
         "history-reuses-an-epoch",
         "after a recovery, an attachment gets an epoch with which its head still has devices",
         "vastskyd/manager/rebuild/readmission.py",
-        ("if self._may_skip else 0", "if self._is_paired else 0"),
+        ("max(found, old.foreign_epoch if old else 0)", "old.foreign_epoch if old else 0"),
         _UNSEEN + "a_move_to_a_returning_head_does_not_reuse_its_epoch",
     ),
     mutant(

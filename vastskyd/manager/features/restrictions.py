@@ -87,12 +87,12 @@ def _is_protected(volume: Volume) -> bool:
 
 
 def _is_harmless(context: PlanningContext, request: r.ChangeRequest, volume: Volume) -> bool:
-    """A replacement keeps its data and its protection, and a blank volume has nothing to lose."""
+    """A replacement keeps its data and its protection."""
     if isinstance(request, r.ReplaceVolume):
         old = context.records.volume(request.volume)
         inherits_mkfs = old.serving and old.serving.mount and old.serving.mount.create
         return volume.id != old.id and not (inherits_mkfs or loses_own_settings(volume, old))
-    return isinstance(request, r.ServeMount)
+    return False
 
 
 def _endangered(context: PlanningContext, request: r.ChangeRequest) -> Iterator[Volume]:

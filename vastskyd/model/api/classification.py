@@ -46,12 +46,6 @@ def _always(_request: Record, _volume: Volume) -> bool:
     return True
 
 
-def _may_format(request: r.ServeMount, volume: Volume) -> bool:
-    """A volume that was never attached is empty, and a repeated `mkfs` has no effect."""
-    mount = volume.serving and volume.serving.mount
-    return request.mkfs and volume.epoch > 0 and not (mount and (mount.create or mount.created))
-
-
 def _begins_import(request: r.SetLabels, volume: Volume) -> bool:
     return INCOMPLETE_IMPORT in request.add and INCOMPLETE_IMPORT not in volume.labels
 
@@ -84,8 +78,8 @@ _ROWS: Final[Mapping[tuple[type[Record], ...], RequestClass]] = {
     (
         r.AddShareUser, r.AttachSnapshot, r.AttachVolume, r.CompactVolume, r.CreateBackup,
         r.CreateSnapshot, r.DeleteSnapshot, r.DetachSnapshot, r.DetachVolume, r.FailoverVolume,
-        r.GrowVolume, r.MoveVolume, r.PromoteVolume, r.RemoveShareUser, r.ServeVolume,
-        r.SetBackupSchedule, r.SetCopies, r.SetForGuest, r.SetLayout, r.SetLocalCopy,
+        r.GrowVolume, r.MoveVolume, r.PromoteVolume, r.RemoveShareUser, r.ServeMount,
+        r.ServeVolume, r.SetBackupSchedule, r.SetCopies, r.SetForGuest, r.SetLayout, r.SetLocalCopy,
         r.SetProtected, r.SetShare, r.SetShared, r.SetSharePassword, r.SetSnapshotSchedule,
         r.SetStandby, r.SetVolumeCache, r.SetVolumeClass, r.SetVolumeTransport,
         r.ShareVolume, r.StopServing, r.UnshareVolume, r.UpdateStandby,
@@ -94,7 +88,6 @@ _ROWS: Final[Mapping[tuple[type[Record], ...], RequestClass]] = {
     (r.DeleteShare, r.DeleteVolume, r.RollBackVolume): RequestClass(_VOLUME, _always),
     (r.DiscardKeptLegs, r.SalvageVolume): RequestClass(_VOLUME, _always),
     (r.ScrubVolume,): RequestClass(_VOLUME, lambda request, _: bool(request.keep)),
-    (r.ServeMount,): RequestClass(_VOLUME, _may_format),
     (r.SetLabels,): RequestClass(_VOLUME, _begins_import),
     (r.CloneVolume, r.RenameVolume): RequestClass(_VOLUME | _NAME, _never),
     (r.ReplaceVolume,): RequestClass(_VOLUME | {"replacement": Subject.VOLUME}, _always),
