@@ -12,6 +12,7 @@ from tests.stories.site_fixtures import MOUNT, story
 GUIDE = Path(__file__).resolve().parents[2] / "docs/guide/upgrading.md"
 OLD_DROP_IN = f"[Service]\nReadWritePaths={MOUNT}"
 BIND = f"mount --bind {MOUNT}/app /var/lib/app"
+HAS_LEVEL = "test -e /run/vastsky/served/*/level"
 WRITES = "[Service]\nExecStartPre=sh -c 'echo >>/var/lib/app/starts'\nExecStart=sleep infinity"
 
 
@@ -69,3 +70,23 @@ async def test_a_volume_with_outdated_steps_is_restarted_once(site):
         await site.reaches("serving", "n1")
         pids.append(site.n1.shown("db.service", "MainPID"))
     assert pids[0] != pids[1] == pids[2]
+
+
+@pytest.mark.long
+@story
+async def test_a_busy_mount_keeps_its_outdated_steps_and_its_service_runs(site):
+    site.install("db.service", "[Service]\nExecStart=sleep infinity")
+    await site.serve("--unit db.service")
+    site.n1.sh("cd /run/vastsky/served/*; rm level owners.py")
+    with site.n1.shell_in(MOUNT):
+        site.world.kill_daemon("n1")
+        await asyncio.sleep(40)
+        pid = site.n1.shown("db.service", "MainPID")
+        await asyncio.sleep(400)
+        assert (site.n1.shown("db.service"), site.n1.shown("db.service", "MainPID")) == (
+            "active",
+            pid,
+        )
+        assert any("busy" in each for each in (await site.status()).problems)
+    await site.until("it has new steps", 120, lambda: site.n1.succeeds(HAS_LEVEL))
+    await site.reaches("serving", "n1")

@@ -477,11 +477,11 @@ def test_a_failed_start_says_whether_another_head_could_succeed(tmp_path, is_unu
 @pytest.mark.parametrize(
     ("missing", "is_outdated"), [((), False), (("level",), False), (("level", "owners.py"), True)]
 )
-def test_steps_before_the_previous_release_are_reported_as_stopped(
+def test_steps_before_the_previous_release_are_not_reported_as_applied(
     host, volume, missing, is_outdated
 ):
     host.do("serve", volume)
     for name in missing:
         (host.directory / name).unlink()
     (served,) = host.do("served")
-    assert served.device == ("" if is_outdated else volume.device)
+    assert (served != volume) == is_outdated

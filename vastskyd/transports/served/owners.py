@@ -297,7 +297,7 @@ class _Volume:
                 raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
             if step is moves:
                 target = f"{wanted[0][1:]}:{wanted[1][1:]}"
-                with contextlib.suppress(OSError):  # for a head of an older release
+                with contextlib.suppress(OSError):  # undoes a change whose record was not saved
                     os.symlink(target, f"{self.top}/{_LINK}{target}")
                 self.flush()
             self.apply(step)

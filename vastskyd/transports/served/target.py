@@ -90,11 +90,13 @@ class ServedVolumes:
             if (applied := directory.applied()) is None:
                 continue
             volume = applied.volume
-            lacks_target = volume.serving.mount is None and volume.volume not in found
-            if directory.has("fenced") or lacks_target or directory.has_outdated_steps():
+            is_export, is_current = volume.serving.mount is None, not directory.has_outdated_steps()
+            if directory.has("fenced") or (
+                is_export and not (is_current and volume.volume in found)
+            ):
                 found[volume.volume] = msgspec.structs.replace(volume, device="")
-            elif volume.serving.mount is not None:
-                size_bytes = volume.size_bytes if applied.complete else 0
+            elif not is_export:
+                size_bytes = volume.size_bytes if applied.complete and is_current else 0
                 found[volume.volume] = msgspec.structs.replace(volume, size_bytes=size_bytes)
         return tuple(found.values())
 
@@ -280,13 +282,17 @@ class ServedVolumes:
         return await asyncio.to_thread(mount_points.inspect, paths, self.root, self.proc)
 
     async def serve(self, volume: ServedVolume) -> str:
+        needs_steps = self._directory(volume.volume).has_outdated_steps()
+        return await self._serve(volume, remounts=needs_steps)
+
+    async def _serve(self, volume: ServedVolume, *, remounts: bool = False) -> str:
         directory = self._directory(volume.volume)
         if directory.has("fenced"):
             raise DeviceError("this head was fenced while it served the volume")
         files = plan.files(volume, str(directory.path))
         if (old := directory.applied()) and plan.changes_owner(old.volume, volume):
             files["new-owner"] = ""  # for owners.py, if the volume has no record of its owner
-        old = await self._stop_outdated(old, volume)
+        old = await self._stop_outdated(old, volume, remounts=remounts)
         directory.clear_problem()
         directory.save(Applied(volume, complete=False), files)
         self._objects(volume.volume).save(volume)
@@ -319,16 +325,15 @@ class ServedVolumes:
         states = skipped_units.excuse(volume.serving.units, states)
         return await idle_units.problem(volume, states, self.systemd, self.proc)
 
-    def _needs_remount(self, old: ServedVolume, new: ServedVolume) -> bool:
-        return self._directory(old.volume).has_outdated_steps() or plan.needs_remount(old, new)
-
-    async def _stop_outdated(self, old: Applied | None, new: ServedVolume) -> Applied | None:
+    async def _stop_outdated(
+        self, old: Applied | None, new: ServedVolume, *, remounts: bool
+    ) -> Applied | None:
         """Returns the settings of the units that still run."""
         if old is not None and new.serving.path not in ("", old.volume.serving.path):
             for state in await self.inspect_mount_points([new.serving.path]):
                 if state.fault:
                     raise DeviceError(state.problem("this head"))
-        if old is not None and self._needs_remount(old.volume, new):
+        if old is not None and (remounts or plan.needs_remount(old.volume, new)):
             await self._unmount_or_resume(old.volume, new)
             old = None
         if old is not None:
@@ -361,7 +366,7 @@ class ServedVolumes:
             else:
                 return
         with suppress(DeviceError):  # the next attempt repeats it
-            await self.serve(msgspec.structs.replace(old, size_bytes=new.size_bytes))
+            await self._serve(msgspec.structs.replace(old, size_bytes=new.size_bytes))
         raise refusal.error.with_traceback(None)
 
     async def _holders(self, volume: ServedVolume) -> frozenset[str]:
