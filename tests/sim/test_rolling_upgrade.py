@@ -125,6 +125,18 @@ def test_a_host_of_the_previous_release_joins_only_until_a_new_feature_is_used(
     simulate(body, one_manager)
 
 
+def test_a_new_request_that_stores_only_its_job_keeps_older_hosts_out(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(PLAIN)
+        await cluster.do(requests.CompactVolume(volume="plain"))
+        assert minimum_level(cluster.state()) == LEVEL
+
+    monkeypatch.setattr(previous_release, "NEW", {"CompactVolume"})
+    simulate(body, one_manager)
+
+
 def test_a_request_that_the_previous_leader_has_executed_is_not_repeated() -> None:
     async def body(cluster: SimCluster) -> None:
         job = await cluster.do(request := replace(PLAIN, idempotency_key="once"))

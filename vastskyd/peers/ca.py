@@ -10,13 +10,14 @@ import ipaddress
 import re
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric.types import CertificatePublicKeyTypes
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from vastskyd.model.errors import (
@@ -38,9 +39,6 @@ from vastskyd.model.protocol.certificates import (
     day,
 )
 from vastskyd.peers import private_files
-
-if TYPE_CHECKING:  # older releases of cryptography use a different name
-    from cryptography.hazmat.primitives.asymmetric.types import CertificatePublicKeyTypes
 
 CA_CERT: Final = "ca-cert.pem"
 CA_KEY: Final = "ca-key.pem"
@@ -144,7 +142,7 @@ class CertificateAuthority(msgspec.Struct, frozen=True):
 
     def certify(
         self,
-        public_key: "CertificatePublicKeyTypes",
+        public_key: CertificatePublicKeyTypes,
         node: NodeId,
         addresses: tuple[str, ...],
         now_s: float,
@@ -300,7 +298,7 @@ def certified_node(certificate: x509.Certificate) -> str:
     return str(names[0].value) if len(names) == 1 else ""
 
 
-def public_key_digest(key: "CertificatePublicKeyTypes") -> str:
+def public_key_digest(key: CertificatePublicKeyTypes) -> str:
     """Returns the key's SHA-256 in hex, which identifies a host regardless of its name."""
     encoding, form = serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo
     return hashlib.sha256(key.public_bytes(encoding, form)).hexdigest()
@@ -353,7 +351,7 @@ def key_pem(key: ec.EllipticCurvePrivateKey) -> str:
 def certificate_builder(
     issuer: x509.Name,
     subject: x509.Name,
-    key: "CertificatePublicKeyTypes",
+    key: CertificatePublicKeyTypes,
     life: Validity,
 ) -> x509.CertificateBuilder:
     return (

@@ -70,6 +70,8 @@ def execute(
     if report is not None:
         report(context)
     changed = records.changed_kinds() - {"events"}
+    if feature and changed:
+        require_this_release(context)
     for number in sorted(records.events.keys() - events):
         records.update(records.events[number], user=user)
     if isinstance(answer, JobStarted) and answer.job.id not in jobs:
@@ -79,8 +81,6 @@ def execute(
         only_waits = is_idle or Trait.WAITS in KINDS[answer.job.kind].traits
         if only_waits or answer.job.state is not JobState.RUNNING:
             changed.discard("jobs")
-    if feature and changed:
-        require_this_release(context)
     if isinstance(answer, Done | JobStarted | ServedAt):
         lines = changed_settings(records)
         answer = msgspec.structs.replace(answer, changed=bool(changed), changed_settings=lines)

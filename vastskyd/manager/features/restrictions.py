@@ -113,8 +113,7 @@ def _check_protection(context: PlanningContext, request: r.ChangeRequest) -> Non
     for volume in filter(_is_protected, _endangered(context, request)):
         error = protection_error(volume.name)
         if isinstance(
-            request,
-            r.ReplaceVolume | r.RollBackVolume | r.SalvageVolume | r.ScrubVolume | r.ServeMount,
+            request, r.ReplaceVolume | r.RollBackVolume | r.SalvageVolume | r.ScrubVolume
         ):
             is_renamed = isinstance(request, r.ReplaceVolume)
             name = context.records.volume(request.volume).name if is_renamed else volume.name

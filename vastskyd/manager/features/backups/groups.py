@@ -55,13 +55,6 @@ def standby_followers(context: PlanningContext, volume: Volume) -> list[Volume]:
     return sorted(found, key=lambda each: each.name)
 
 
-def is_in_standby_group(context: PlanningContext, volume: Volume) -> bool:
-    """Returns whether the standby volume has followers, or its backup is of a group."""
-    origin = volume.origin
-    is_marked = origin and (origin.main_id or origin.follower_count or origin.forced)
-    return bool(is_marked or standby_followers(context, volume))
-
-
 def standbys_of(
     context: PlanningContext, target: str, original: str
 ) -> list[tuple[Volume, Origin]]:
