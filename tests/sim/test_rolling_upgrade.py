@@ -82,14 +82,15 @@ def test_a_host_that_is_down_counts_with_its_last_release(
     simulate(body, one_manager)
 
 
+@pytest.mark.parametrize("restarted", [("n2", "n3"), ("n1", "n2", "n3")], ids=["known", "unseen"])
 def test_a_host_that_is_downgraded_too_late_is_named_and_keeps_its_volume(
-    previous: set[str],
+    previous: set[str], restarted: tuple[str, ...]
 ) -> None:
     async def body(cluster: SimCluster) -> None:
         await cluster.do(replace(NEW, standby=("n2", "n3")))
         await cluster.attach("new", "n3")
         previous.update(("n2", "n3"))
-        for host in ("n2", "n3"):
+        for host in restarted:
             cluster.world.kill_daemon(host)
         await asyncio.sleep(120)
         status = await cluster.ask(requests.ShowStatus(), "n1")

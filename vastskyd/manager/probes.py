@@ -73,9 +73,12 @@ class Probes:
     def probe_offline_nodes(self) -> None:
         """Asks other nodes whether they can reach the offline nodes, before these count as dead."""
         for node, status in list(self._node_status.items()):
-            away = node in self._records().nodes and not status.online and status.is_tracked
-            if away and not self.is_probing(node):
+            away = node in self._records().nodes and not status.online
+            if away and (status.is_tracked or self._is_refused(node)) and not self.is_probing(node):
                 self._probes[node] = asyncio.create_task(self._probe(node), name=f"probe {node}")
+
+    def _is_refused(self, node: NodeId) -> bool:
+        return is_outdated(self._records(), self._peers.older(), node)
 
     async def _probe(self, node: NodeId) -> None:
         reached_by = await self._reached_by(node)
@@ -93,8 +96,7 @@ class Probes:
     async def _reached_by(self, node: NodeId) -> NodeId | None:
         """Returns another node that reaches this one now, or None."""
         target = self._records().nodes[node]
-        is_refused = is_outdated(self._records(), self._peers.older(), node)
-        if is_refused and await self._peers.probe(node, target.addresses, target.port):
+        if self._is_refused(node) and await self._peers.probe(node, target.addresses, target.port):
             return self._node  # all possible witnesses may be refused too
         request = peer_requests.Probe(node=node, addresses=target.addresses, port=target.port)
         others = self._peers.connected() - {node, self._node}
