@@ -5,6 +5,7 @@ import pytest
 from click.shell_completion import ShellComplete
 from msgspec.structs import replace
 
+from tests.cli import terminal_fixtures
 from tests.cli.conftest import Run
 from tests.cli.serving_fixtures import service_view
 from tests.dbus.fake_cluster import SERVED, VOLUMES, FakeCluster
@@ -150,3 +151,25 @@ def test_a_long_check_for_data_is_explained(run, cluster, monkeypatch, protected
     cluster.refuse = start_later
     done = run("volume", "serve", "data", "--mount", "--mkfs")
     assert (done.exit_code, done.stderr.count("shows the progress")) == (0, protected)
+
+
+@pytest.mark.parametrize("words", [[], ["--json"]])
+def test_a_script_stops_a_service_unasked(run: Run, cluster: FakeCluster, words: list[str]) -> None:
+    serving(cluster, ServiceState.SERVING)
+    done = run("volume", "serve", "data", "--stop", *words)
+    assert (done.exit_code, done.stderr) == (0, "")
+    assert "`vastskyctl volume serve data --mount " in done.stdout
+    assert terminal_fixtures.changes(cluster) == [requests.StopServing(volume="data")]
+
+
+@pytest.mark.parametrize(("answer", "count"), [("n", 0), ("y", 1)])
+def test_stopping_asks_on_a_terminal(cluster: FakeCluster, answer: str, count: int) -> None:
+    serving(cluster, ServiceState.SERVING)
+    with terminal_fixtures.Terminal("volume", "serve", "data", "--stop") as terminal:
+        terminal.read_until("[y/N]")
+        assert "`vastskyctl volume serve data --mount " in terminal.said
+        terminal.write(f"{answer}\n")
+        assert (terminal.finish() == 0, len(terminal_fixtures.changes(cluster))) == (
+            bool(count),
+            count,
+        )

@@ -5,14 +5,16 @@ from typing import Any
 
 import click
 
-from vastskyd.cli.commands.volume.arguments import name_argument
+from vastskyd.cli.commands.volume.arguments import ask_volume, name_argument
+from vastskyd.cli.commands.volume.service_settings import service_settings
 from vastskyd.cli.completion import mount_options, mount_points, unit_names
 from vastskyd.cli.connect import Client, connect
-from vastskyd.cli.job_wait import change_now, print_accepted
-from vastskyd.cli.notices import note
+from vastskyd.cli.job_wait import change_now, check_request, print_accepted
+from vastskyd.cli.notices import note, warn
 from vastskyd.cli.options import RequestOptions, change_options, option
 from vastskyd.cli.outcome import wants_json
-from vastskyd.cli.output.text import print_json, print_properties, summarize
+from vastskyd.cli.output.command_line import command_line
+from vastskyd.cli.output.text import interactive, print_json, print_properties, summarize
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.serving import ServiceState, blank_check_s
 from vastskyd.model.errors import BusyError, ConflictError, FailedError
@@ -41,7 +43,9 @@ _PAUSE_S = 0.25
 @option("--host-network/--no-host-network", field=requests.ServeMount.host_network, default=None)
 @option("--gateway", field=requests.ServeMount.gateway, metavar="ADDRESS")
 @option("--no-wait", is_flag=True, help="With --mount, do not wait until the services run.")
-@option("--stop", is_flag=True, help="Stop serving the volume, disconnecting any clients.")
+@option("--stop", is_flag=True, help="Stop serving the volume, disconnect any clients, and delete"
+        " the service's settings. Prints the command that restores them.")  # fmt: skip
+@option("-y", "--yes", is_flag=True, help="With --stop, do not ask for confirmation on a terminal.")
 @change_options
 def serve(
     name: str,
@@ -50,6 +54,7 @@ def serve(
     no_address: bool,
     mount: bool,
     stop: bool,
+    yes: bool,
     options: RequestOptions,
     **of_mount: Any,
 ) -> None:
@@ -87,8 +92,7 @@ def serve(
     }
     with connect() as client:
         if stop:
-            request = requests.StopServing(volume=name)
-            change_now(client, request, options, f"volume {name} is no longer served")
+            _stop(client, name, options, ask=not yes and interactive())
         elif mount:
             mounting = requests.ServeMount(volume=name, **addressing, **of_mount)
             _mount(client, options.apply(mounting), wait=not options.no_wait)
@@ -107,6 +111,31 @@ def _check_mount_options(mount: bool, initiators: tuple[str, ...], values: dict[
     for parameter in () if mount else serve.params:
         if values.get(parameter.name or "") not in (None, False, ()):
             raise click.UsageError(f"{parameter.opts[0]} requires --mount")
+
+
+def _stop(client: Client, name: str, options: RequestOptions, *, ask: bool) -> None:
+    """Prints the settings before the request, whose answer may be lost after it has succeeded."""
+    request = requests.StopServing(volume=name)
+    if ask and not options.dry_run:
+        check_request(client, request)
+        if _warn_of_deletion(client, name):
+            click.confirm(f"Stop serving volume {name}, and delete these settings?", abort=True)
+    _warn_of_deletion(client, name)  # they may have changed during the question
+    change_now(client, request, options, f"volume {name} is no longer served")
+
+
+def _warn_of_deletion(client: Client, name: str) -> bool:
+    """Names the settings that --stop deletes. Returns whether there are any."""
+    volume = ask_volume(client, name)
+    if not (settings := service_settings(volume)):
+        return False
+    deleted = ", ".join(each.replace("_", " ") for each in settings)
+    how = "to restore them"
+    if volume.initiators:
+        deleted, how = f"{deleted}, CHAP credentials", f"{how} with new credentials"
+    restoring = command_line(serve, ("volume", "serve", volume.name), settings)
+    warn(f"--stop deletes the settings of volume {volume.name} ({deleted}); {how}: `{restoring}`")
+    return True
 
 
 def _export(client: Client, request: requests.ServeVolume) -> None:
