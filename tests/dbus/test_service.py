@@ -246,6 +246,8 @@ async def test_invalid_answer_is_an_internal_error(
         ({"asked_by": Variant("s", "root")}, "no option 'asked_by'"),
         ({"auth.no_user_interaction": Variant("s", "yes")}, "auth.no_user_interaction"),
         ({"dry_run": Variant("s", "yes")}, "dry_run"),
+        ({"tag": Variant("x", 1)}, "tag must be a string"),
+        ({"tag": Variant("s", "x" * 129)}, "at most 128"),
     ],
 )
 async def test_invalid_options(

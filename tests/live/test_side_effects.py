@@ -156,6 +156,12 @@ def test_replacement_names_what_it_gives_up(session: Session) -> None:
     assert "to protect it" not in ctl(session, "volume replace plain db").stderr
 
 
+def test_a_dry_run_names_its_objects(session: Session) -> None:
+    ctl(session, "volume create a 8M")
+    assert result(session, "volume delete a --dry-run")["planned_changes"] == ["delete volume a"]
+    assert "planned_changes" not in result(session, "volume delete a --yes")
+
+
 def test_protected_volume_stops_the_deletion_of_the_others(session: Session) -> None:
     ctl(session, "volume create log 8M")
     ctl(session, "volume create db 8M --protect")

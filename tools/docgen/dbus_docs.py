@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from tools.docgen.record_docs import docs_of
-from vastskyd.dbus.interface_types import SILENT, Interface, Method, Property
+from vastskyd.dbus.interface_types import SILENT, TAG, Interface, Method, Property
 from vastskyd.dbus.variants import members
 
 # Return values and signal arguments that are not records.
@@ -18,6 +18,7 @@ RESULTS = {
     "revision": "A number that changes whenever the cluster state changes; 0 if the manager does"
     " not report it.",
     "success": "Whether the job succeeded.",
+    "tag": "The value of the call's option.",
     "token": "The secret that JoinCluster takes.",
 }
 
@@ -26,6 +27,8 @@ def argument_text(method: Method, name: str) -> str:
     """Returns the description of a method's argument or option, from its request field."""
     if name == SILENT:
         return "Never prompt for a password."
+    if name == TAG:
+        return "A text that the signal Tagged repeats, for clients that cannot see serial numbers."
     field = members(method.request)[name].name
     texts = docs_of(method.request).members
     if field not in texts:

@@ -21,7 +21,7 @@ from tools.docgen.dbus_xml import WITHOUT_SIGNALS
 from tools.docgen.markdown import escaped, item, paragraph
 from tools.docgen.record_docs import all_records, answer_records, docs_of, member_lines, type_text
 from vastskyd.dbus.errors import ERROR_PREFIX
-from vastskyd.dbus.interface_types import SILENT, Interface, Method, Property
+from vastskyd.dbus.interface_types import CALL_OPTIONS, Interface, Method, Property
 from vastskyd.dbus.interfaces import INTERFACES, OF_KIND
 from vastskyd.dbus.object_paths import BUS_NAME, ROOT
 from vastskyd.dbus.polkit_actions import Action
@@ -126,14 +126,15 @@ def _method(method: Method) -> Iterator[str]:
 
 def _is_common(method: Method, name: str) -> bool:
     """Whether the option is inherited from a base request, and thus documented only once."""
-    if name == SILENT:
+    if name in CALL_OPTIONS:
         return True
     return name in method.option_names and issubclass(method.request, _COMMON_OPTIONS.get(name, ()))
 
 
 def _argument(method: Method, name: str) -> str:
-    details = "b; option"
-    if name != SILENT:
+    if name in CALL_OPTIONS:
+        details = f"{CALL_OPTIONS[name]}; option"
+    else:
         field = members(method.request)[name]
         details = type_text(field.type, name)
         default = f"{field.default:g}" if isinstance(field.default, float) else field.default
@@ -159,7 +160,7 @@ def _change(interface: Interface, prop: Property) -> str:
 
 
 def _common_options() -> Iterator[str]:
-    for name in (*_COMMON_OPTIONS, SILENT):
+    for name in (*_COMMON_OPTIONS, *CALL_OPTIONS):
         yield _argument(next(m for m in _METHODS if _is_common(m, name)), name)
 
 

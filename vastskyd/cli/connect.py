@@ -54,13 +54,23 @@ def _observe(client: Client, request: Record, result: Record | VastskyError) -> 
         is_dry_run = click.get_current_context().params.get("dry_run")
         if is_dry_run or not getattr(request, "dry_run", False):
             outcome().changed = outcome().changed or getattr(result, "changed", True)
-            for each in getattr(result, "changed_settings", ()):
-                outcome().changed_settings.append(each)
-                if not outcome().as_json:
-                    note(f"{'would change' if is_dry_run else 'changed'} {each}")
+            _note_changes(result, "would change" if is_dry_run else "changed")
             if not isinstance(result, views.Initialised):  # its command prints the warnings
                 for each in getattr(result, "warnings", ()):
                     warn(each, important=each in getattr(result, "important_warnings", ()))
+
+
+def _note_changes(result: Record, verb: str) -> None:
+    state = outcome()
+    for each in getattr(result, "planned_changes", ()):
+        if each not in state.planned_changes:  # a command may also validate its request
+            state.planned_changes.append(each)
+            if not state.as_json:
+                note(f"would {each}")
+    for each in getattr(result, "changed_settings", ()):
+        state.changed_settings.append(each)
+        if not state.as_json:
+            note(f"{verb} {each}")
 
 
 @contextmanager

@@ -19,6 +19,7 @@ class Outcome(msgspec.Struct):
     warnings: list[str] = []
     important_warnings: list[str] = []
     changed_settings: list[str] = []
+    planned_changes: list[str] = []
     always_warns: bool = False
     withheld: list[tuple[str, bool]] = []  # each line, and whether it is a warning
     has_summary: bool = False

@@ -19,6 +19,7 @@ from vastskyd.model.errors import InvalidError
 
 _DEFAULT_ADDRESS = "unix:path=/var/run/dbus/system_bus_socket"
 _BUS = "org.freedesktop.DBus"
+_TEXT_SIGNALS = ("Warning", "SettingChanged", "ImportantWarning", "PlannedChange")  # as in Reply
 _RECEIVE_BYTES = 65536
 _SENDER_BYTES = 32  # the bus adds this header field to a call
 _LEAST_WAIT_S = 0.001  # 0 would disable the timeout
@@ -46,6 +47,7 @@ class Reply(NamedTuple):
     warnings: tuple[str, ...] = ()
     changed_settings: tuple[str, ...] = ()
     important_warnings: tuple[str, ...] = ()
+    planned_changes: tuple[str, ...] = ()
 
 
 class BlockingConnection:
@@ -92,8 +94,7 @@ class BlockingConnection:
                 if field(HeaderFields.reply_serial) == self._serial:
                     own = [each for sender, each in signals if sender == field(HeaderFields.sender)]
                     texts = (
-                        tuple(each[1] for each in own if each[0] == name)
-                        for name in ("Warning", "SettingChanged", "ImportantWarning")
+                        tuple(each[1] for each in own if each[0] == name) for name in _TEXT_SIGNALS
                     )
                     error, body = field(HeaderFields.error_name, ""), _unwrap(message.body)
                     return Reply(error, body, ("Unchanged",) not in own, *texts)

@@ -123,7 +123,8 @@ class Service:
         name = "" if ref is None else ref.name
         if ref is not None and ref.kind is Kind.ATTACHMENT and self.exported.get(ref) is None:
             raise _no_object(ref.path)
-        request = method.parse(call.body, name).request
+        parsed = method.parse(call.body, name)
+        request = parsed.request
         if method.is_restricted:
             request = await self._authorize(method, ref, call)
         attachment = self.exported.get(ref) if ref and ref.kind is Kind.ATTACHMENT else None
@@ -132,10 +133,14 @@ class Service:
         answer = await self._submit(request, call.sender or "")
         if isinstance(answer, requests.JobStarted) and answer.job.id:
             self.jobs.track(answer.job, request)
+        if parsed.tag:
+            self.exported.send_to_caller(call, "Tagged", parsed.tag)
         if not getattr(answer, "changed", True):  # the signatures of replies cannot be extended
             self.exported.send_to_caller(call, "Unchanged")
         for line in getattr(answer, "changed_settings", ()):
             self.exported.send_to_caller(call, "SettingChanged", line)
+        for line in getattr(answer, "planned_changes", ()):
+            self.exported.send_to_caller(call, "PlannedChange", line)
         for warning in getattr(answer, "warnings", ()):
             self.exported.send_to_caller(call, "Warning", warning)
             if not getattr(request, "dry_run", True):  # a change, whose caller may not listen

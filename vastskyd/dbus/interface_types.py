@@ -37,6 +37,10 @@ from vastskyd.model.record import Record
 
 ANSWERS = ADMIN_REQUESTS | LOCAL_REQUESTS
 SILENT = "auth.no_user_interaction"
+TAG = "tag"
+CALL_OPTIONS = {SILENT: "b", TAG: "s"}
+"""The options of all methods, with their signatures. They are not part of the request."""
+_TAG_LENGTH_MAX = 128
 _NEVER_PASSED = ("asked_by",)
 
 Typed = tuple[str, str]  # an argument's name and signature
@@ -45,6 +49,7 @@ Typed = tuple[str, str]  # an argument's name and signature
 class ParsedCall(msgspec.Struct, frozen=True):
     request: Record
     silent: bool  # polkit must not prompt for a password
+    tag: str
 
 
 @dataclass(frozen=True)
@@ -106,7 +111,7 @@ class Method:
 
     @cached_property
     def known_options(self) -> tuple[Typed, ...]:
-        return (*self._typed(self.option_names), (SILENT, "b"))
+        return (*self._typed(self.option_names), *CALL_OPTIONS.items())
 
     @cached_property
     def answer(self) -> type[Record]:
@@ -144,8 +149,8 @@ class Method:
         """Converts the arguments of a call to the object with this name into a request."""
         *values, options = body
         for option in options:
-            if option not in (*self.option_names, SILENT):
-                known = ", ".join((*self.option_names, SILENT))
+            if option not in (*self.option_names, *CALL_OPTIONS):
+                known = ", ".join((*self.option_names, *CALL_OPTIONS))
                 raise InvalidError(
                     f"{self.name} has no option {option!r}", hint=f"valid options: {known}"
                 )
@@ -157,9 +162,13 @@ class Method:
         silent = unwrap(options.pop(SILENT, False))
         if not isinstance(silent, bool):
             raise InvalidError(f"{self.name}: {SILENT} must be a boolean", hint="use type b")
+        tag = unwrap(options.pop(TAG, ""))
+        if not isinstance(tag, str) or len(tag) > _TAG_LENGTH_MAX:
+            message = f"{self.name}: {TAG} must be a string of at most {_TAG_LENGTH_MAX} characters"
+            raise InvalidError(message, hint="use type s")
         given = dict(zip(self.argument_names, values, strict=True)) | options | self._named(name)
         try:
-            return ParsedCall(record_in(self.request, given, strict=True), silent)
+            return ParsedCall(record_in(self.request, given, strict=True), silent, tag)
         except InvalidError as error:
             raise InvalidError(f"{self.name}: {error.message}", hint=error.hint) from None
 

@@ -145,12 +145,21 @@ MANAGER = Interface(
             (("revision", "x"),),
         ),
         Signal(
+            "Tagged", "Gives the serial number of a call that has the option tag. Sent only to the"
+            " caller, before the other signals about that call.", (("serial", "u"), ("tag", "s")),
+        ),
+        Signal(
             "Unchanged", "Reports that the call with this serial number found nothing to change."
             " Sent only to the caller, before the reply.", (("serial", "u"),),
         ),
         Signal(
             "SettingChanged", "Describes a setting that the call with this serial number has"
             " changed, or would change in a dry run. Sent only to the caller, before the reply.",
+            (("serial", "u"), ("message", "s")),
+        ),
+        Signal(
+            "PlannedChange", "Names an object that the dry run with this serial number would"
+            " create, delete or roll back. Sent only to the caller, before the reply.",
             (("serial", "u"), ("message", "s")),
         ),
         Signal(

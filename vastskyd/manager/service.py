@@ -21,6 +21,7 @@ from vastskyd.manager.commands.join import join
 from vastskyd.manager.derived import views
 from vastskyd.manager.derived.job_progress import with_obstacle, with_progress
 from vastskyd.manager.derived.metrics import manager_metrics
+from vastskyd.manager.derived.planned_changes import with_planned_changes
 from vastskyd.manager.derived.queries import QUERIES
 from vastskyd.manager.early_requests import answer_when_ready
 from vastskyd.manager.event_log import log_event
@@ -558,7 +559,8 @@ class Manager:
         report = await check_new_address(self._context, issuer, self._peers, self._clock, request)
         if request.dry_run:
             context = self._context()
-            return without_effect(with_obstacle(context, execute(context, issuer, request, report)))
+            answer = with_obstacle(context, execute(context, issuer, request, report))
+            return without_effect(with_planned_changes(self._state, context.records, answer))
         answer = await self._change(
             lambda context: execute(replace(context, may_wait=may_wait), issuer, request, report)
         )

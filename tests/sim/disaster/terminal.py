@@ -130,6 +130,7 @@ class _Process:
                 changed=answer.changed,
                 warnings=answer.warnings,
                 important_warnings=answer.important_warnings,
+                planned_changes=answer.planned_changes,
             )
         return answer
 

@@ -91,6 +91,8 @@ def print_json(record: Record, *, one_line: bool = False, changed: bool | None =
         members["changed"] = bool(changed or state.changed)
     if state.changed_settings:
         members["changed_settings"] = state.changed_settings
+    if state.planned_changes:
+        members["planned_changes"] = state.planned_changes
     if state.warnings:
         members["warnings"] = state.warnings
     if state.important_warnings:

@@ -320,6 +320,9 @@ class Transaction(ClusterState):
     def changed_kinds(self) -> set[str]:
         return {kind for kind, _ in self._changes}
 
+    def changed_keys(self, kind: str) -> list[str]:
+        return [key for each, key in self._changes if each == kind]
+
     def puts(self) -> tuple[tuple[str, str, bytes], ...]:
         return tuple(
             (kind, key, msgspec.msgpack.encode(record))

@@ -416,15 +416,22 @@ def delete_backup(context: PlanningContext, request: requests.DeleteBackup) -> J
     return start_task(context, msgspec.structs.replace(work, alone=request.alone), selector)
 
 
-def _new_names(request: requests.RestoreBackup) -> tuple[tuple[str, str], ...]:
+def _new_names(
+    context: PlanningContext, request: requests.RestoreBackup
+) -> tuple[tuple[str, str], ...]:
     if request.followers and request.alone:
         raise InvalidError("a restore of one member has no followers", hint="omit one option")
     if len(request.followers) >= GROUP_MAX:
         raise InvalidError(f"a volume has at most {GROUP_MAX - 1} followers")
     pairs = [text.partition("=") for text in request.followers]
+    names = [request.name, *(name for _, _, name in pairs)]
     for original, _, name in pairs:
         if not name:
             raise InvalidError(f"{original[:100]!r} has no new name", hint="write FOLLOWER=NAME")
+        if context.records.volume_named(name) or names.count(name) > 1:
+            # Not an ExistsError, which a script may take for success.
+            hint = f"choose another name for the follower {original[:100]}"
+            raise ConflictError(f"the name {name[:100]} is taken", hint=hint)
     return tuple((volume_name(original), volume_name(name)) for original, _, name in pairs)
 
 
@@ -458,7 +465,7 @@ def restore_backup(context: PlanningContext, request: requests.RestoreBackup) ->
         origin = Origin(target=work.target, volume_id="", every_s=request.every_s)
     return start_task(
         context, work, name, new.id, head, copies=request.copies, origin=origin,
-        new_names=_new_names(request), named_only=request.named_only,
+        new_names=_new_names(context, request), named_only=request.named_only,
     )  # fmt: skip
 
 

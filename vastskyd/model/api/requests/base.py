@@ -17,6 +17,8 @@ class Done(SparseRecord):
     """A line for each setting that was changed, with its old and its new value."""
     important_warnings: tuple[str, ...] = ()
     """Those of `warnings` that appear on standard error even in a script."""
+    planned_changes: tuple[str, ...] = ()
+    """In a dry run, a line for each object that would be created, deleted or rolled back."""
 
 
 PAGE_MAX = 500
@@ -67,6 +69,7 @@ class JobStarted(Record):
     warnings: tuple[str, ...] = ()
     changed_settings: tuple[str, ...] = ()
     important_warnings: tuple[str, ...] = ()
+    planned_changes: tuple[str, ...] = ()
 
 
 class JobRequest(ChangeRequest):

@@ -1,0 +1,61 @@
+"""A dry run names every object that its request would create, delete or roll back."""
+
+import re
+
+from tests.sim.backups import simulated
+from tests.sim.cluster import SimCluster
+from tests.sim.fixtures import moves
+from tests.sim.fixtures.instants import backed_up_group, create_group, detach, refused
+from tests.sim.fixtures.moves import must
+from tests.sim.shapes import simulate
+
+
+async def planned(cluster: SimCluster, command: str) -> list[str]:
+    printed = await must(cluster, f"{command} --dry-run")
+    return re.findall(r"^would (?!change)(.*)", printed, re.M)
+
+
+@simulated()
+async def test_the_snapshots_of_a_group(cluster: SimCluster) -> None:
+    await create_group(cluster)
+    for name in ("a", "b"):
+        created = [f"create snapshot db@{name}", f"create snapshot wal@{name}"]
+        assert await planned(cluster, f"snapshot create db@{name}") == created
+        assert "would" not in await must(cluster, f"snapshot create db@{name}")
+    assert await planned(cluster, "snapshot delete db@a") == [
+        "delete snapshot db@a", "delete snapshot wal@a",
+    ]  # fmt: skip
+    assert await planned(cluster, "snapshot delete db@a --alone") == ["delete snapshot db@a"]
+    assert await planned(cluster, "volume set db --label x") == []
+    await detach(cluster)
+    assert await planned(cluster, "snapshot rollback db@a") == [
+        f"roll back volume {name}, and save its contents as {name}@before-a"
+        for name in ("db", "wal")
+    ]
+    assert await planned(cluster, "volume delete wal") == ["delete volume wal and its 2 snapshots"]
+
+
+@simulated()
+async def test_the_volumes_of_a_restore(cluster: SimCluster) -> None:
+    await backed_up_group(cluster)
+    restore = "backup restore db r --follower wal="
+    assert await planned(cluster, f"{restore}log") == ["create volume r", "create volume log"]
+    for taken in ("wal", "r"):
+        await refused(cluster, f"{restore}{taken} --dry-run", "another name for the follower wal")
+    assert await planned(cluster, "backup target remove nas --force") == [
+        "remove backup target nas"
+    ]
+
+
+def test_volumes_that_a_job_deletes_later() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await must(cluster, "objects create s 1G --address 192.0.2.20/24")
+        await must(cluster, "share create f 64M --smb --address 192.0.2.21/24")
+        assert await planned(cluster, "objects delete s") == [
+            "delete volume s-index", "delete volume s-set-1",
+        ]  # fmt: skip
+        assert await planned(cluster, "objects delete s --keep-volumes") == []
+        assert await planned(cluster, "share delete f") == ["delete volume f"]
+        assert await planned(cluster, "share delete f --keep-volume") == []
+
+    simulate(body, moves.three_hosts)
