@@ -1,15 +1,15 @@
 // Dialogs that create, schedule, verify, restore and delete backups.
 
 import * as api from "./api.js";
-import { reload } from "./backup_listing.js";
+import { followersOf, reload } from "./backup_listing.js";
 import * as targetDialogs from "./backup_target_dialogs.js";
 import { ApiError, ROOT, objectPath } from "./dbus.js";
 import { openDialog } from "./dialog.js";
 import { h } from "./dom.js";
-import { exactDuration, format, number, size, timestamp } from "./format.js";
-import { dryRun, execute } from "./jobs.js";
+import { exactDuration, format, number, repeatOption, size, timestamp } from "./format.js";
 import { copiesField } from "./layouts.js";
-import { INTERVALS, intervalLabel } from "./snapshot_dialogs.js";
+import { preview, remarksView } from "./remarks.js";
+import { INTERVALS, intervalLabel, intervalOptions } from "./snapshot_dialogs.js";
 import { timeOfDay } from "./spellings.js";
 import { NAME, nameError, volumeRequest } from "./volume_dialogs.js";
 
@@ -43,7 +43,7 @@ export function retentionText(status) {
 
 /** Opens a dialog whose request changes the list of backups. */
 const openListDialog = spec => openDialog({
-    ...spec, submit: (values, key) => execute(spec.request(values), key, spec.success(values)).finally(reload),
+    ...spec, submit: (values, key, run) => run(spec.request(values), key).finally(reload),
 });
 
 /** Asks for a target if there is none. If the user cancels, the promise stays pending. */
@@ -85,7 +85,6 @@ export async function create(volume = null, target = null) {
         valid: chosen => NAME.test(chosen.volume),
         request: chosen => request(chosen, "Backup"),
         command: chosen => ["backup", "create", chosen.volume || "VOLUME", "--to", chosen.target],
-        success: chosen => format(_("Backed up volume $0"), chosen.volume),
     });
 }
 
@@ -93,19 +92,19 @@ export async function create(volume = null, target = null) {
 export function scheduleForm(status) {
     const current = status?.every_s ? status : DEFAULT_SCHEDULE;
     const zone = status?.at ? status.time_zone || "UTC" : Intl.DateTimeFormat().resolvedOptions().timeZone;
-    const intervals = [...new Set([...INTERVALS.keys(), current.every_s])].filter(each => each || status);
+    const intervals = chosen => intervalOptions(current.every_s, chosen.every).filter(([each]) => each !== "0" || status);
     const options = chosen => isOff(chosen) ? {} : {
-        at: hasWeekday(chosen) && chosen.weekday ? `${chosen.weekday} ${chosen.at}` : chosen.at, time_zone: chosen.at && zone,
+        at: hasWeekday(chosen) && chosen.weekday ? `${chosen.weekday} ${chosen.at}` : chosen.at, time_zone: chosen.at && chosen.zone,
         ...Object.fromEntries(Object.keys(KEEP).map(name => [name, Number(chosen[name])])),
     };
     return {
         values: {
-            every: String(current.every_s), at: current.at, weekday: current.weekday ?? "",
+            every: String(current.every_s), at: current.at, weekday: current.weekday ?? "", zone,
             ...Object.fromEntries(Object.keys(KEEP).map(name => [name, String(current[name] || "")])),
         },
         fields: chosen => [
-            { name: "every", label: _("Frequency"), kind: "select", options: intervals.map(each => [String(each), intervalLabel(each)]) },
-            ...(isOff(chosen) ? [] : scheduleFields(chosen, zone)),
+            { name: "every", label: _("Frequency"), kind: "select", options: intervals(chosen) },
+            ...(isOff(chosen) ? [] : scheduleFields(chosen)),
         ],
         valid: chosen => isOff(chosen) || (isTime(chosen) && areCounts(chosen)),
         request: (chosen, volume) => ({
@@ -126,23 +125,28 @@ export async function schedule(volume = null, status = null) {
     const { values, fields } = await selection(volume, status?.target);
     const form = scheduleForm(status);
     const valid = chosen => NAME.test(chosen.volume) && form.valid(chosen);
-    const success = chosen => format(_("Saved the backup schedule of volume $0"), chosen.volume);
-    const guarded = send => async (chosen, key) => {
+    const guardedRequest = async chosen => {
         if (!status)
             await requireNoSchedule(chosen);
-        return send(form.request(chosen, volume), key, success(chosen));
+        return form.request(chosen, volume);
+    };
+    const current = async () => {
+        const found = (await api.volume(volume.id)).backups.find(each => each.target === status.target);
+        return found?.every_s ? scheduleForm(found).values : status.every_s ? { every: "0" } : {};
     };
     openDialog({
         title: volume ? format(_("Backup schedule of volume $0"), volume.name) : _("Schedule backups"),
         button: _("Save"),
         values: { ...values, ...form.values },
+        current: status && current,
         intro: chosen => h("p", null, isOff(chosen)
             ? _("Existing backups are kept. The next backup reads the whole volume.")
             : _("The schedule never deletes backups that were started manually.")),
         fields: chosen => [...fields(chosen), ...form.fields(chosen)],
         valid,
-        check: chosen => valid(chosen) && guarded(dryRun)(chosen),
-        submit: guarded(execute),
+        check: async chosen => valid(chosen) && preview(await guardedRequest(chosen)),
+        submit: async (chosen, key, run) => run(await guardedRequest(chosen), key),
+        success: chosen => format(_("Saved the backup schedule of volume $0"), chosen.volume),
         command: chosen => form.command(chosen, [chosen.volume || "VOLUME"]),
     });
 }
@@ -172,9 +176,9 @@ const hasWeekday = ({ every, at }) => /^\d/.test(at) && Number(every) % (7 * DAY
 const isTime = ({ at }) => !at || TIME.test(at);
 const areCounts = values => Object.keys(KEEP).every(name => COUNT.test(values[name]));
 
-const scheduleFields = (values, zone) => [
+const scheduleFields = values => [
     {
-        name: "at", label: format(_("Time of day ($0)"), zone), normalize: timeOfDay, help: _("Leave it empty to start now."),
+        name: "at", label: format(_("Time of day ($0)"), values.zone), normalize: timeOfDay, help: _("Leave it empty to start now."),
         error: !isTime(values) && _("Enter a time such as 02:00."),
     },
     hasWeekday(values) &&
@@ -203,59 +207,80 @@ export const verify = (volume, target) => openListDialog({
         ({ object: ROOT, member: "VerifyBackups", signature: "s", values: [volume.id], options: api.compact({ target, repair, compare }) }),
     command: ({ repair, compare }) =>
         ["backup", "verify", volume.name, "--from", target, ...(repair ? ["--repair"] : []), ...(compare ? ["--compare"] : [])],
-    success: () => format(_("Verified the backups of volume $0"), volume.name),
 });
 
 /** Several volumes may have had the backup's name. */
 const uniqueName = backup => `${backup.volume_id}@${backup.name.split("@").at(-1)}`;
 
-export function restore(backup) {
+/** Returns the values and fields that name the restored followers, and the FOLLOWER=NAME of each. */
+async function followerForm(backup) {
+    const followers = (await followersOf(backup)).map(each => each.volume);
+    const key = follower => `follower-${follower}`;
+    const usual = (follower, { name }) => name === backup.volume ? follower : `${name || "NEW"}-${follower}`;
+    const newName = (follower, values) => values[key(follower)] || usual(follower, values);
+    return {
+        values: Object.fromEntries(followers.map(each => [key(each), ""])),
+        fields: values => followers.map(each => ({
+            name: key(each), label: format(_("New name of follower $0 (optional)"), each), error: nameError(newName(each, values)),
+            help: format(_("It is restored too, by default as $0."), usual(each, values)),
+        })),
+        pairs: values => followers.map(each => `${each}=${newName(each, values)}`),
+    };
+}
+
+export async function restore(backup) {
+    const followers = await followerForm(backup);
     const copies = copiesField();
     openDialog({
         title: format(_("Restore backup $0"), backup.name),
         button: _("Restore"),
-        values: { name: "", copies: "0" },
+        values: { name: "", copies: "0", ...followers.values },
         intro: () => h("p", null, format(
             _("Creates a volume of $0 with the contents of $1. Existing volumes are not changed."),
             size(backup.size_bytes), timestamp(backup.made))),
-        fields: ({ name }) => [
-            { name: "name", label: _("Name of the new volume"), error: nameError(name) },
+        fields: values => [
+            { name: "name", label: _("Name of the new volume"), error: nameError(values.name) },
+            ...followers.fields(values),
             { ...copies, options: [["0", _("Same as the original")], ...copies.options] },
         ],
         valid: ({ name }) => NAME.test(name),
         request: values => ({
             object: ROOT, member: "RestoreBackup", signature: "ss", values: [uniqueName(backup), values.name],
-            options: api.compact({ target: backup.target, copies: Number(values.copies) }),
+            options: api.compact({ target: backup.target, copies: Number(values.copies), followers: followers.pairs(values) }),
         }),
         command: values => [
             "backup", "restore", backup.name, values.name || "NEW", "--from", backup.target,
-            ...(values.copies === "0" ? [] : ["--copies", values.copies]),
+            ...(values.copies === "0" ? [] : ["--copies", values.copies]), ...repeatOption("--follower", followers.pairs(values)),
         ],
-        success: ({ name }) => format(_("Restored $0 to volume $1"), backup.name, name),
     });
 }
 
-export const createStandby = backup => openDialog({
-    title: format(_("Create a standby of volume $0"), backup.volume),
-    button: _("Create"),
-    values: { name: "", every: "3600" },
-    intro: () => h("p", null, _("A standby volume applies each new backup until you promote it.")),
-    fields: ({ name }) => [
-        { name: "name", label: _("Name of the new volume"), error: nameError(name) },
-        {
-            name: "every", label: _("Frequency"), kind: "select", help: _("Use the frequency of the backups."),
-            options: [300, 900, ...INTERVALS.keys()].filter(Boolean).map(each => [String(each), intervalLabel(each)]),
-        },
-    ],
-    valid: ({ name }) => NAME.test(name),
-    request: ({ name, every }) => ({
-        object: ROOT, member: "RestoreBackup", signature: "ss", values: [backup.volume_id, name],
-        options: { target: backup.target, every_s: Number(every) },
-    }),
-    command: ({ name, every }) =>
-        ["backup", "restore", backup.volume, name || "NEW", "--from", backup.target, "--standby", "--every", exactDuration(Number(every))],
-    success: ({ name }) => format(_("Created volume $0"), name),
-});
+export async function createStandby(backup) {
+    const followers = await followerForm(backup);
+    openDialog({
+        title: format(_("Create a standby of volume $0"), backup.volume),
+        button: _("Create"),
+        values: { name: "", every: "3600", ...followers.values },
+        intro: () => h("p", null, _("A standby volume applies each new backup until you promote it.")),
+        fields: values => [
+            { name: "name", label: _("Name of the new volume"), error: nameError(values.name) },
+            ...followers.fields(values),
+            {
+                name: "every", label: _("Frequency"), kind: "select", help: _("Use the frequency of the backups."),
+                options: [300, 900, ...INTERVALS.keys()].filter(Boolean).map(each => [String(each), intervalLabel(each)]),
+            },
+        ],
+        valid: ({ name }) => NAME.test(name),
+        request: values => ({
+            object: ROOT, member: "RestoreBackup", signature: "ss", values: [backup.volume_id, values.name],
+            options: { target: backup.target, every_s: Number(values.every), followers: followers.pairs(values) },
+        }),
+        command: values => [
+            "backup", "restore", backup.volume, values.name || "NEW", "--from", backup.target,
+            "--standby", "--every", exactDuration(Number(values.every)), ...repeatOption("--follower", followers.pairs(values)),
+        ],
+    });
+}
 
 export const update = volume => openDialog({
     title: format(_("Update volume $0"), volume.name),
@@ -263,7 +288,6 @@ export const update = volume => openDialog({
     intro: () => h("p", null, format(_("Applies the latest backup from $0."), volume.origin.target)),
     request: () => volumeRequest(volume, "UpdateStandby"),
     command: () => ["backup", "update", volume.name],
-    success: () => format(_("Updated volume $0"), volume.name),
 });
 
 export const promote = volume => openDialog({
@@ -275,17 +299,22 @@ export const promote = volume => openDialog({
     fields: () => [{ name: "no_update", label: format(_("Keep its contents of $0"), timestamp(volume.origin.made)), kind: "checkbox" }],
     request: ({ no_update }) => volumeRequest(volume, "Promote", "", [], { no_update }),
     command: ({ no_update }) => ["volume", "promote", volume.name, ...(no_update ? ["--no-update"] : [])],
-    success: () => format(_("Promoted volume $0"), volume.name),
 });
 
-export const remove = backup => openListDialog({
-    title: format(_("Delete backup $0"), backup.name),
-    button: _("Delete"),
-    dangerous: true,
-    intro: () => h("p", null, _("The backup is deleted permanently. The other backups remain complete.")),
-    request: () => ({
+export async function remove(backup) {
+    const planned = [backup, ...await followersOf(backup)].map(each => format(_("Delete backup $0"), each.name));
+    const request = () => ({
         object: ROOT, member: "DeleteBackup", signature: "s", values: [uniqueName(backup)], options: { target: backup.target },
-    }),
-    command: () => ["backup", "delete", backup.name, "--from", backup.target],
-    success: () => format(_("Deleted backup $0"), backup.name),
-});
+    });
+    openListDialog({
+        title: format(_("Delete backup $0"), backup.name),
+        button: _("Delete"),
+        dangerous: true,
+        intro: () => [
+            h("p", null, _("The backup is deleted permanently."), backup.follows && [" ", _("Its group can then no longer be restored to that time.")]),
+            remarksView({ planned }),
+        ],
+        request,
+        command: () => ["backup", "delete", backup.name, "--from", backup.target],
+    });
+}

@@ -2,9 +2,11 @@
 // money, so it is not part of a page's regular refresh.
 
 import * as api from "./api.js";
+import { ApiError } from "./dbus.js";
 import { redraw } from "./store.js";
 
 const BACKUPS_PER_STEP = 500;
+const MAX_PAGES = 1000;
 
 /** `next` is set if there are more backups than were read. */
 export const listing = { target: "", volume: "", backups: [], unreadable: [], next: "", busy: false, error: null };
@@ -40,6 +42,31 @@ export function reload() {
 export function readMore() {
     read(listing);
     redraw();
+}
+
+/** Returns the followers' backups of the same instant, which are restored and deleted with this one.
+ * A dry run cannot name them, because only the target has them. */
+export async function followersOf(backup) {
+    const found = [];
+    for (const id of backup.followers ?? []) {
+        const belongs = each => each.volume_id === id && each.follows === backup.volume_id && each.made === backup.made;
+        found.push(listing.backups.find(belongs) ?? await search(backup.target, id, belongs));
+    }
+    return found.filter(Boolean);
+}
+
+async function search(target, volume, isWanted) {
+    let after = "";
+    for (let count = 0; count < MAX_PAGES; count++) {
+        const { backups, unreadable: [problem], next } = await api.backups({ target, volume, after })
+            .catch(error => error.code === "NotFound" ? { backups: [], unreadable: [] } : Promise.reject(error));
+        if (problem)
+            throw new ApiError("Failed", problem.message, problem.hint);
+        if (backups.some(isWanted) || !next)
+            return backups.find(isWanted);
+        after = next;
+    }
+    throw new ApiError("Failed", cockpit.gettext("The backups could not be read"));
 }
 
 async function read(known = { backups: [], unreadable: [], next: "" }) {

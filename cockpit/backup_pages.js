@@ -180,8 +180,8 @@ const BACKUP_COLUMNS = [
     {
         title: "",
         cell: backup => h("div", { class: "actions" },
-            rowButton(_("Restore"), backup.name, () => dialogs.restore(backup)),
-            rowButton(_("Delete"), backup.name, () => dialogs.remove(backup), { kind: "danger" })),
+            rowButton(_("Restore"), backup.name, withErrorReport(() => dialogs.restore(backup))),
+            rowButton(_("Delete"), backup.name, withErrorReport(() => dialogs.remove(backup)), { kind: "danger" })),
     },
 ];
 
@@ -190,7 +190,7 @@ function volumeCard(backups) {
     const [{ volume: name, volume_id: id, target }] = backups;
     const title = format(_("Backups of volume $0"), name);
     const actions = [
-        rowButton(_("Create standby"), name, () => dialogs.createStandby(backups[0])),
+        rowButton(_("Create standby"), name, withErrorReport(() => dialogs.createStandby(backups[0]))),
         rowButton(_("Verify"), name, () => dialogs.verify({ id, name }, target)),
     ];
     return card(title, { key: id, actions },

@@ -80,6 +80,10 @@ export function add(existing = null, onDone = null) {
             ...Object.fromEntries(empty), name: existing?.name ?? "", type, location: existing?.url.slice(type.length) ?? "",
             source: existing ? "enter" : "generate", password: "", repeated: "", stored: false,
         },
+        current: existing && (async () => {
+            const { url } = (await api.backupTargets()).targets.find(each => each.name === existing.name) ?? existing;
+            return { type: typeOf(url), location: url.slice(typeOf(url).length) };
+        }),
         intro: () => [
             existing && h("p", null, _("Enter all credentials again. They replace the old ones once they work.")),
             onDone && h("p", null, _("There is no backup target."), " ", _("Add one first.")),
@@ -111,7 +115,6 @@ export function add(existing = null, onDone = null) {
             ...credentialsOf(values).flatMap(({ flag, kind, value }) => flag ? [flag, kind === "multiline" ? "FILE" : value] : []),
             ...(existing ? ["--replace"] : []),
         ],
-        success: ({ name }) => format(_("Saved backup target $0"), name),
     });
 }
 

@@ -6,9 +6,9 @@ import { ROOT } from "./dbus.js";
 import { openDialog } from "./dialog.js";
 import { h } from "./dom.js";
 import { format, number } from "./format.js";
-import { affectsAll, dryRun, execute, executeAll } from "./jobs.js";
+import { affectsAll, dryRun, executeAll } from "./jobs.js";
 import { copiesField } from "./layouts.js";
-import { notifySuccess } from "./notifications.js";
+import { preview, remarksView } from "./remarks.js";
 import * as snapshots from "./snapshot_dialogs.js";
 import { defaultHead, errorNotes, headOptions, listHeads, scrubIntro, volumeRequest } from "./volume_dialogs.js";
 
@@ -117,10 +117,18 @@ export async function openBulkDialog(action, selected, selection) {
     // The manager checks this last. Other conflicts have the same name.
     const isExcused = ({ request: { volume }, error }) =>
         last.includes(volume) && error.message.startsWith(`volume ${volume.name} is followed by `);
-    const refusals = async some => (await dryRunAll(some)).filter(each => !isExcused(each));
+    const refusals = answers => answers.filter(each => each.error && !isExcused(each));
     const check = async all => {
-        const failures = withTheirGroups(await refusals(all), spec.wholeGroups ? all : []);
-        return failures.length > 0 && failureList(_("This would fail for $0 of $1:"), failures, all.length);
+        const answers = await dryRunAll(all);
+        const failures = withTheirGroups(refusals(answers), spec.wholeGroups ? all : []);
+        const accepted = answers.filter(each => !failures.some(({ request }) => request === each.request));
+        const joined = name => [...new Set(accepted.flatMap(each => each.remarks?.[name] ?? []))];
+        // A list of objects without the volumes that could not be checked would mislead.
+        const planned = accepted.every(each => each.remarks) ? joined("planned") : [];
+        return [
+            failures.length > 0 && failureList(_("This would fail for $0 of $1:"), failures, all.length),
+            remarksView({ planned, settings: joined("settings"), warnings: joined("warnings") }),
+        ];
     };
     const joint = values => spec.jointRequest?.(values);
     const title = format(_("$0: $1"), action.text, countText(volumes.length));
@@ -135,25 +143,22 @@ export async function openBulkDialog(action, selected, selection) {
                 format(_("Skipped, because the action does not apply: $0"), names(skipped).join(", "))),
             spec.intro?.(),
         ],
-        check: values => (spec.valid?.(values) ?? true) && (joint(values) ? dryRun(joint(values)) : check(requests(values))),
-        submit: async (values, key) => {
+        check: values => (spec.valid?.(values) ?? true) && (joint(values) ? preview(joint(values)) : check(requests(values))),
+        submit: async (values, key, run) => {
             if (joint(values)) {
-                await execute(joint(values), key, format(_("$0 (done)"), title));
+                await run(joint(values), key);
                 volumes.forEach(volume => selection.delete(volume.id));
                 return null;
             }
             const all = requests(values);
             const members = all.filter(each => spec.wholeGroups && selectedGroup(each.volume, volumes).length > 1);
-            const kept = withTheirGroups(await refusals(members), members);
+            const kept = withTheirGroups(refusals(await dryRunAll(members)), members);
             const accepted = all.filter(each => !kept.some(({ request }) => request === each));
-            const { failures, running } = await executeAll(accepted, each => `${key}:${each.volume.id}`);
+            const failures = await executeAll(accepted, each => `${key}:${each.volume.id}`, { title, isPart: kept.length > 0 });
             failures.push(...kept);
             volumes.forEach(volume => selection.delete(volume.id));
             failures.forEach(({ request }) => selection.add(request.volume.id));
-            if (failures.length)
-                return failureList(_("Failed for $0 of $1:"), failures, volumes.length);
-            notifySuccess(format(running ? _("$0 (started)") : _("$0 (done)"), title));
-            return null;
+            return failures.length > 0 && failureList(_("Failed for $0 of $1:"), failures, volumes.length);
         },
     });
 }
@@ -174,18 +179,19 @@ function withTheirGroups(failures, requests) {
     return [...failures, ...kept.map(request => ({ request, error }))];
 }
 
+/** Returns each `request` with its `remarks` or its `error`. */
 async function dryRunAll(requests) {
-    const failures = [];
+    const answers = [];
     for (const request of requests) {
         try {
-            await dryRun(request);
+            answers.push({ request, remarks: await dryRun(request) });
         } catch (error) {
             if (affectsAll(error))
                 throw error;
-            failures.push({ request, error });
+            answers.push({ request, error });
         }
     }
-    return failures;
+    return answers;
 }
 
 const failureList = (heading, failures, total) => h("div", { class: "error" }, icon("bad"), h("div", null,

@@ -1,11 +1,11 @@
 // Dialogs that create, join or stop a cluster, and choose its managers.
 
 import * as api from "./api.js";
-import { ROOT, call } from "./dbus.js";
+import { ROOT, callWithRemarks } from "./dbus.js";
 import { openDialog } from "./dialog.js";
 import { h } from "./dom.js";
 import { format, repeatOption, splitList } from "./format.js";
-import { notifySuccess } from "./notifications.js";
+import { notifyResult } from "./notifications.js";
 import { joinToken } from "./spellings.js";
 import { refresh } from "./store.js";
 
@@ -40,8 +40,9 @@ export async function create() {
         command: ({ name, multi, addresses }) => ["cluster", "init",
             ...(multi ? repeatOption("--address", splitList(addresses)) : ["--single"]), "--name", name || "NAME"],
         submit: async ({ name, multi, addresses }) => {
-            await call(ROOT, "InitCluster", "s", [name], multi ? { addresses: splitList(addresses) } : { single: true });
-            notifySuccess(format(_("Created cluster $0"), name));
+            const options = multi ? { addresses: splitList(addresses) } : { single: true };
+            const { warnings } = await callWithRemarks(ROOT, "InitCluster", "s", [name], options);
+            notifyResult(format(_("Created cluster $0"), name), { warnings });
             refresh();
         },
         goTo: () => ["disks"],
@@ -65,8 +66,8 @@ export function join() {
         command: ({ addresses }) => ["join", "-", ...repeatOption("--address", splitList(addresses))],
         submit: async ({ token, addresses }) => {
             const options = addresses.trim() ? { addresses: splitList(addresses) } : {};
-            const [joined] = await call(ROOT, "JoinCluster", "s", [token.trim()], options);
-            notifySuccess(format(_("Joined cluster $0"), joined.cluster_name));
+            const { reply: [joined], warnings } = await callWithRemarks(ROOT, "JoinCluster", "s", [token.trim()], options);
+            notifyResult(format(_("Joined cluster $0"), joined.cluster_name), { warnings });
             refresh();
         },
     });
@@ -83,7 +84,6 @@ export function stop() {
         ],
         request: () => ({ object: ROOT, member: "StopCluster" }),
         command: () => ["cluster", "stop"],
-        success: () => _("The hosts can be shut down"),
     });
 }
 
@@ -104,6 +104,5 @@ export function setManagers(nodes) {
         valid,
         request: ({ chosen }) => ({ object: ROOT, member: "SetManagers", signature: "as", values: [chosen] }),
         command: ({ chosen }) => ["cluster", "set", ...repeatOption("--manager", chosen)],
-        success: ({ chosen }) => format(_("The managers are now $0"), chosen.join(", ")),
     });
 }

@@ -3,7 +3,7 @@
 import { compact } from "./api.js";
 import { h } from "./dom.js";
 import { format, timeAgo, timestamp } from "./format.js";
-import { notifySuccess } from "./notifications.js";
+import { notifyResult } from "./notifications.js";
 import { refusalOf } from "./refusals.js";
 
 const _ = cockpit.gettext;
@@ -13,6 +13,7 @@ const ICONS = {
     busy: "M8 0a8 8 0 100 16A8 8 0 008 0zm-.9 3h1.8v4.6l3 1.8-.9 1.5-3.9-2.3z",
     warning: "M8 .8L.3 15h15.4zM7.1 5.5h1.8v5H7.1zm0 6.2h1.8v1.8H7.1z",
     bad: "M5 0h6l5 5v6l-5 5H5l-5-5V5zm2.1 3.5v6h1.8v-6zm0 7.3v1.8h1.8v-1.8z",
+    info: "M8 0a8 8 0 100 16A8 8 0 008 0zM7.1 3.4h1.8v1.8H7.1zm0 3.1h1.8v6H7.1z",
     unsure: "M8 0a8 8 0 100 16A8 8 0 008 0zM5.2 5.6C5.2 4 6.4 3 8 3s2.9 1 2.9 2.5c0 1.9-2 2.1-2 3.6H7.1c0-2.4 2-2.6 2-3.6 0-.5-.4-.9-1.1-.9-.7 0-1.1.4-1.1 1zM7.1 10.6h1.8v1.9H7.1z",
     plain: "M8 1a7 7 0 100 14A7 7 0 008 1zm0 1.6a5.4 5.4 0 110 10.8A5.4 5.4 0 018 2.6z",
 };
@@ -88,7 +89,7 @@ export function message(original) {
 export const copyable = (text, name) => h("span", { class: "actions" }, code(text), rowButton(_("Copy"), name, ({ target }) => {
     getSelection().selectAllChildren(target.previousSibling);
     if (document.execCommand("copy"))
-        notifySuccess(_("Copied"));
+        notifyResult(_("Copied"));
 }));
 
 /** Hides what is rarely needed until the user expands it. */

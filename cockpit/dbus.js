@@ -15,7 +15,13 @@ export class ApiError extends Error {
     }
 }
 
+// The signals about one call, and the members of its remarks that collect their texts.
+const REMARKS = { PlannedChange: "planned", SettingChanged: "settings", Warning: "warnings" };
+
 let client = null;
+let acceptsTags = null; // unknown until vastskyd has been asked
+/** The remarks of the calls in flight, by their tags. */
+const tagged = new Map();
 const listeners = new Set();
 const emit = member => listeners.forEach(each => each(member));
 
@@ -37,8 +43,47 @@ function connection() {
         }
     });
     opened.addEventListener("owner", () => emit(""));
-    opened.subscribe({ path_namespace: ROOT }, (_path, _interface, member) => emit(member));
+    opened.subscribe({ path_namespace: ROOT }, (_path, _interface, member, values) => {
+        collectRemark(member, values);
+        emit(member);
+    });
     return opened;
+}
+
+onSignal(member => {
+    if (member === "")
+        acceptsTags = null;
+});
+
+/** Cockpit hides the serial numbers of calls, and all tabs of a session receive each other's signals.
+ * So a call has a random tag, and the signal Tagged gives its serial number. */
+function collectRemark(member, [serial, text]) {
+    if (member === "Tagged" && tagged.has(text))
+        tagged.get(text).serial = serial;
+    else if (Object.hasOwn(REMARKS, member))
+        [...tagged.values()].find(each => each.serial === serial)?.[REMARKS[member]].push(text);
+}
+
+export function randomId() {
+    const bytes = crypto.getRandomValues(new Uint8Array(16));
+    return `cockpit-${[...bytes].map(each => each.toString(16).padStart(2, "0")).join("")}`;
+}
+
+/** Like `call`, but returns the `reply` with vastskyd's remarks: the changes of objects that a dry run
+ * has `planned`, the changed `settings`, and `warnings`. */
+export async function callWithRemarks(object, member, signature, values, options) {
+    const tag = randomId();
+    // A vastskyd of the previous release refuses the option, until it is upgraded and restarted.
+    const isTagged = acceptsTags ??= await call(ROOT, "Local", "", [], { tag })
+        .then(() => true, error => error.code === "Invalid" ? false : Promise.reject(error));
+    const remarks = { planned: [], settings: [], warnings: [] };
+    tagged.set(tag, remarks);
+    try {
+        const reply = await call(object, member, signature, values, isTagged ? { ...options, tag } : options);
+        return { reply, ...remarks };
+    } finally {
+        tagged.delete(tag);
+    }
 }
 
 /** `signature` describes `values`, the arguments that precede the options. */

@@ -1,10 +1,12 @@
-// Modal dialogs for changes: a form, a live check by vastskyd, and the equivalent command.
+// Modal dialogs for changes: a form, what vastskyd's dry run says about it, and the equivalent command.
 
 import { button, code, icon, link, message } from "./components.js";
+import { randomId } from "./dbus.js";
 import { h, render } from "./dom.js";
 import { commandLine } from "./format.js";
 import { dryRun, execute, isRefusal } from "./jobs.js";
 import { dismissTransient, notifyError } from "./notifications.js";
+import { preview } from "./remarks.js";
 
 const _ = cockpit.gettext;
 
@@ -17,18 +19,21 @@ const WITH_ADDRESS = ["Serve", "ServeMount", "CreateShare", "Share", "SetShare",
 
 /** Opens a dialog. `spec` has the following; functions get the current values of the fields.
  *   title, button      texts
- *   dangerous          makes the button red, and focuses Cancel
+ *   dangerous          makes the button red, focuses Cancel, and waits for the first dry run
  *   values             the initial values
+ *   current()          loads these values again. Fields that the user has not edited take them, so that
+ *                      a request which replaces all settings does not undo another administrator's change
  *   intro()            explains what will happen
  *   fields()           see `field`
  *   command()          the arguments of the equivalent vastskyctl command
  *   valid()            whether the form can be submitted
- *   request()          the D-Bus call (see jobs.js), which is checked by a dry run
- *   success()          the notification for that call
+ *   request()          the D-Bus call (see jobs.js), whose dry run is shown
+ *   success()          the notification for a call without a job; a job reports its own result
  *   goTo()             the path of the page to open afterwards
  *   onDone()           runs when the call and its job have succeeded, which may be much later
  *   check()            replaces the dry run. It returns content to show, or throws
- *   submit(_, key)     replaces the call. `key` is the idempotency key. Returned content is shown
+ *   submit(_, key, run)  replaces the call. `key` is the idempotency key, and `run(request, key)`
+ *                      executes and reports a request. Returned content is shown
  */
 export function openDialog(spec) {
     // A button can be clicked again while its dialog's data is being loaded.
@@ -47,10 +52,11 @@ class Dialog {
         this.spec = spec;
         this.values = { ...spec.values };
         this.typed = {}; // the contents of text fields, before `normalize`
-        this.key = newIdempotencyKey();
+        this.key = randomId();
         this.busy = false;
         this.checked = {}; // `content` or `error`
         this.checkNumber = 0;
+        this.awaitsCheck = Boolean(spec.dangerous && (spec.check || spec.request));
         this.submitError = null;
         this.result = null;
         this.element = document.createElement("dialog");
@@ -64,7 +70,7 @@ class Dialog {
         element.addEventListener("close", () => {
             this.cancelCheck();
             element.remove();
-            (opener?.isConnected && opener !== document.body ? opener : document.querySelector("h1"))?.focus();
+            (opener?.isConnected && opener !== document.body ? opener : document.querySelector("h1"))?.focus({ preventScroll: true });
         });
         this.show();
         if (!this.spec.dangerous)
@@ -82,12 +88,17 @@ class Dialog {
         return Boolean(this.spec.valid?.(this.values) ?? true);
     }
 
+    async loadCurrent() {
+        const current = Object.entries(await this.spec.current?.(this.values) ?? {});
+        Object.assign(this.values, Object.fromEntries(current.filter(([name]) => !Object.hasOwn(this.typed, name))));
+    }
+
     change(values, typed = values) {
         Object.assign(this.values, values);
         Object.assign(this.typed, typed);
         this.checked.isRefused = false;
         this.submitError = null;
-        this.key = newIdempotencyKey();
+        this.key = randomId();
         this.scheduleCheck(DEBOUNCE_MS);
         this.render();
     }
@@ -109,10 +120,11 @@ class Dialog {
         const start_ms = performance.now();
         const checked = {};
         try {
+            await this.loadCurrent();
             if (spec.check)
                 checked.content = await spec.check(values);
             else if (this.isValid())
-                await dryRun(addressCheck(spec, values) ?? spec.request(values));
+                checked.content = await preview(addressCheck(spec, values) ?? spec.request(values));
         } catch (error) {
             Object.assign(checked, { error, isRefused: isRefusal(error) });
         }
@@ -122,7 +134,7 @@ class Dialog {
         // of the real call is dropped only if the dry runs refused too.
         if (checked.error || this.checked.error)
             this.submitError = null;
-        this.checked = checked;
+        Object.assign(this, { checked, awaitsCheck: false });
         this.render();
         if (!isDenied(checked.error))
             this.scheduleCheck(Math.max(RECHECK_MS, (performance.now() - start_ms) * RECHECK_BACKOFF));
@@ -130,18 +142,19 @@ class Dialog {
 
     async submit(event) {
         event.preventDefault();
-        if (this.busy || !this.isValid())
+        if (this.busy || this.awaitsCheck || !this.isValid())
             return;
         const { spec, element } = this;
-        const values = { ...this.values };
         this.cancelCheck();
         Object.assign(this, { busy: true, submitError: null });
         this.render();
         try {
+            await this.loadCurrent();
+            const values = { ...this.values };
             await checkAddress(spec, values); // the live check may not have finished
-            this.result = await (spec.submit
-                ? spec.submit(values, this.key)
-                : execute(spec.request(values), this.key, spec.success(values), () => spec.onDone?.(values)));
+            const run = (request, key) =>
+                execute(request, key, { title: spec.title, success: spec.success?.(values), onDone: () => spec.onDone?.(values) });
+            this.result = await (spec.submit ? spec.submit(values, this.key, run) : run(spec.request(values), this.key));
             if (element.open && spec.goTo)
                 cockpit.location.go(spec.goTo(values));
             if (!this.result)
@@ -162,7 +175,7 @@ class Dialog {
         this.submitError = error;
         if (error.code === "Unreachable")
             return; // the request may have been executed, so a retry needs the same key
-        this.key = newIdempotencyKey();
+        this.key = randomId();
         this.scheduleCheck(RECHECK_MS);
     }
 
@@ -185,7 +198,7 @@ class Dialog {
             h("div", { class: "buttons", key: "buttons" },
                 h("button", {
                     type: "submit", class: spec.dangerous ? "danger" : "primary",
-                    disabled: this.busy || !this.isValid() || this.checked.isRefused, "aria-busy": this.busy,
+                    disabled: this.busy || this.awaitsCheck || !this.isValid() || this.checked.isRefused, "aria-busy": this.busy,
                 }, spec.button),
                 h("button", { type: "button", onclick: () => this.element.close(), autofocus: Boolean(spec.dangerous) },
                     _("Cancel"))));
@@ -293,8 +306,3 @@ const fileText = file => !file ? "" : new Promise(resolve => {
     reader.onloadend = () => resolve(reader.result?.replaceAll("\0", "") || "?");
     reader.readAsText(file.slice(0, 128 * 1024));
 });
-
-function newIdempotencyKey() {
-    const bytes = crypto.getRandomValues(new Uint8Array(16));
-    return `cockpit-${[...bytes].map(each => each.toString(16).padStart(2, "0")).join("")}`;
-}

@@ -3,8 +3,7 @@
 import { openDialog } from "./dialog.js";
 import { h } from "./dom.js";
 import { diskName, format, number, size } from "./format.js";
-import { execute, executeAll } from "./jobs.js";
-import { notifySuccess } from "./notifications.js";
+import { executeAll } from "./jobs.js";
 
 const _ = cockpit.gettext;
 const ngettext = cockpit.ngettext;
@@ -27,15 +26,16 @@ export function enrol(disk) {
         }],
         command: ({ wipe }) => ["disk", "enrol", diskName(disk), ...(wipe ? ["--wipe"] : [])],
         // No dry run: its refusal would only repeat the warning above.
-        submit: ({ wipe }, key) => execute(enrolRequest(disk, wipe), key, format(_("Enrolled disk $0"), diskName(disk))),
+        submit: ({ wipe }, key, run) => run(enrolRequest(disk, wipe), key),
     });
 }
 
 /** Offers empty disks only. A disk with data needs its own confirmation. */
 export function enrolSeveral(disks) {
     const empty = new Map(disks.filter(disk => !disk.message).map(disk => [diskName(disk), disk]));
+    const title = _("Enrol several disks");
     openDialog({
-        title: _("Enrol several disks"),
+        title,
         button: _("Enrol"),
         values: { chosen: [...empty.keys()] },
         intro: () => h("p", null, _("Disks that contain data are not listed. Enrol them individually.")),
@@ -47,10 +47,9 @@ export function enrolSeveral(disks) {
         command: ({ chosen }) => ["disk", "enrol", ...(chosen.length ? chosen : ["DISK"])],
         submit: async ({ chosen }, key) => {
             const requests = chosen.map(name => enrolRequest(empty.get(name)));
-            const { failures } = await executeAll(requests, request => `${key}:${requests.indexOf(request)}`);
+            const failures = await executeAll(requests, request => `${key}:${requests.indexOf(request)}`, { title });
             if (failures.length)
                 throw failures[0].error;
-            notifySuccess(format(ngettext("Enrolling $0 disk", "Enrolling $0 disks", chosen.length), number(chosen.length)));
         },
     });
 }
@@ -72,6 +71,5 @@ export function retire(disk) {
         ],
         request: () => ({ object: disk.object, member: "Retire" }),
         command: () => ["disk", "retire", diskName(disk)],
-        success: () => format(_("Retired disk $0"), diskName(disk)),
     });
 }

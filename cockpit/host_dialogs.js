@@ -1,10 +1,11 @@
 // Dialogs that add, maintain, rebuild, replace and remove hosts.
 
+import * as api from "./api.js";
 import { ROOT, call } from "./dbus.js";
 import { openDialog } from "./dialog.js";
 import { h } from "./dom.js";
 import { duration, exactDuration, format, repeatOption } from "./format.js";
-import { dryRun } from "./jobs.js";
+import { preview } from "./remarks.js";
 
 const _ = cockpit.gettext;
 
@@ -43,11 +44,14 @@ export function add() {
 }
 
 export function configure(node) {
-    const allRoles = values => [...node.roles.filter(role => role === "manager"), ...roles(values)];
+    const valuesOf = ({ rack, roles: has }) =>
+        ({ rack, manager: has.includes("manager"), storage: has.includes("storage"), head: has.includes("head") });
+    const allRoles = values => [...values.manager ? ["manager"] : [], ...roles(values)];
     openDialog({
         title: format(_("Rack and roles of host $0"), node.id),
         button: _("Save"),
-        values: { rack: node.rack, storage: node.roles.includes("storage"), head: node.roles.includes("head") },
+        values: valuesOf(node),
+        current: async () => valuesOf(await api.node(node.id)),
         intro: () => h("p", null, _("Volumes stay online. A role that is in use cannot be removed.")),
         fields: () => [
             { name: "rack", label: _("Rack (optional)"), help: _("New copies of a volume are placed in different racks where possible.") },
@@ -56,7 +60,6 @@ export function configure(node) {
         valid: values => allRoles(values).length > 0,
         request: values => ({ object: node.object, member: "Configure", options: { rack: values.rack, roles: allRoles(values) } }),
         command: values => ["node", "set", node.id, "--rack", values.rack, ...repeatOption("--role", allRoles(values))],
-        success: () => format(_("Saved the settings of host $0"), node.id),
     });
 }
 
@@ -72,7 +75,6 @@ export function postponeRebuild(node) {
         request: ({ seconds }) =>
             ({ object: node.object, member: "Maintain", options: { for_s: Number(seconds), until_back: true, force: true } }),
         command: ({ seconds }) => ["node", "maintain", node.id, "--for", exactDuration(Number(seconds)), "--until-online", "--force"],
-        success: () => format(_("Postponed the rebuild of host $0"), node.id),
     });
 }
 
@@ -105,7 +107,7 @@ export function remove(node) {
         fields: () => [isUnreachable && { name: "confirmation", label: format(_("Type $0 to confirm"), node.id) }],
         valid: ({ confirmation }) => !isUnreachable || confirmation === node.id,
         request,
-        check: () => dryRun(request()),
+        check: () => preview(request()),
         command: () => ["node", "remove", node.id],
         success: () => format(_("Removed host $0"), node.id),
         goTo: () => ["hosts"],
@@ -126,7 +128,6 @@ export function replace(node, others) {
         }],
         request: ({ successor }) => ({ object: node.object, member: "Replace", options: { successor } }),
         command: ({ successor }) => ["node", "replace", node.id, ...(successor ? ["--with", successor] : [])],
-        success: () => format(_("Replaced host $0"), node.id),
         goTo: () => ["hosts"],
     });
 }
@@ -153,7 +154,6 @@ export function startMaintenance(node) {
             ({ object: node.object, member: "Maintain", options: { for_s: Number(seconds), empty, force } }),
         command: ({ seconds, empty, force }) => ["node", "maintain", node.id, "--for", exactDuration(Number(seconds)),
             ...(empty ? ["--empty"] : []), ...(force ? ["--force"] : [])],
-        success: () => format(_("Host $0 can be shut down"), node.id),
     });
 }
 

@@ -1,10 +1,11 @@
 // Dialogs that export a volume by iSCSI to machines outside the cluster.
 
 import { properties } from "./components.js";
-import { call } from "./dbus.js";
 import { openDialog } from "./dialog.js";
 import { h } from "./dom.js";
 import { format, repeatOption, splitList } from "./format.js";
+import { send } from "./jobs.js";
+import { remarksView } from "./remarks.js";
 import { refresh } from "./store.js";
 import { volumeRequest } from "./volume_dialogs.js";
 
@@ -12,13 +13,20 @@ const _ = cockpit.gettext;
 
 export function configure(volume) {
     const isExported = volume.initiators.length > 0;
-    const removesAddress = address => Boolean(volume.served_address) && !address.trim();
-    const request = ({ initiators, address }) => volumeRequest(
-        volume, "Serve", "as", [splitList(initiators)], { address: address.trim(), no_address: removesAddress(address) });
+    const before = { initiators: volume.initiators.join(" "), address: volume.served_address ?? "" };
+    // Only what the user has changed is sent, so that it does not undo another administrator's change.
+    const changes = ({ initiators, address }) => ({
+        initiators: splitList(initiators).join(" ") === before.initiators ? [] : splitList(initiators),
+        address: address === before.address ? "" : address, no_address: Boolean(before.address) && !address,
+    });
+    const request = values => {
+        const { initiators, ...options } = changes(values);
+        return volumeRequest(volume, "Serve", "as", [initiators], options);
+    };
     openDialog({
         title: format(_("iSCSI export of volume $0"), volume.name),
         button: isExported ? _("Save and show credentials") : _("Export"),
-        values: { initiators: volume.initiators.join(" "), address: volume.served_address ?? "" },
+        values: before,
         intro: () => h("p", null,
             _("The host that the volume is attached to runs the iSCSI target. Initiators log in with CHAP.")),
         fields: () => [
@@ -33,17 +41,17 @@ export function configure(volume) {
         ],
         valid: ({ initiators }) => splitList(initiators).length > 0,
         request,
-        command: ({ initiators, address }) => [
-            "volume", "serve", volume.name,
-            ...repeatOption("--initiator", initiators.trim() ? splitList(initiators) : ["IQN"]),
-            ...(address.trim() ? ["--address", address.trim()] : []),
-            ...(removesAddress(address) ? ["--no-address"] : []),
-        ],
-        submit: async form => { // Serve takes no idempotency key
-            const { object, member, signature, values, options } = request(form);
-            const [target] = await call(object, member, signature, values, options);
+        command: values => {
+            const { initiators, address, no_address } = changes(values);
+            return [
+                "volume", "serve", volume.name, ...repeatOption("--initiator", values.initiators ? initiators : ["IQN"]),
+                ...(address ? ["--address", address] : []), ...(no_address ? ["--no-address"] : []),
+            ];
+        },
+        submit: async values => { // Serve takes no idempotency key
+            const { reply: [target], warnings } = await send(request(values));
             refresh();
-            return credentials(target);
+            return [credentials(target), remarksView({ warnings })];
         },
     });
 }

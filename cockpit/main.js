@@ -93,9 +93,13 @@ function header() {
         store.host?.node && h("nav", { "aria-label": _("Cluster pages") }, h("ul", null, tabs)));
 }
 
-const notification = ({ id, kind, title, error }) => h("div", { class: "notification", key: `notification-${id}` },
-    banner(kind, title, error && errorText(error)),
-    button("×", () => dismiss(id), { label: _("Dismiss") }));
+const sentences = texts => texts.flatMap(each => each.split(/(?<=\.) (?=[A-Z])/)).map(each => h("p", null, message(each)));
+
+const notification = ({ id, kind, title, error, results = [], warnings = [], time_ms }) =>
+    h("div", { class: "notification", key: `notification-${id}` },
+        banner(kind, title, error && errorText(error), sentences([...results, ...warnings]),
+            time_ms && h("p", { class: "note" }, time(time_ms * 1000))),
+        button("×", () => dismiss(id), { label: _("Dismiss") }));
 
 function content() {
     const { host, page, error } = store;

@@ -1,11 +1,12 @@
-// Messages at the top of the page. Errors stay until they are dismissed.
+// Messages at the top of the page. Only routine successes disappear automatically.
 
+import { now_ms } from "./api.js";
 import { redraw } from "./store.js";
 
 const SUCCESS_MS = 8000;
 const MAX_NOTIFICATIONS = 10;
 
-/** Each is `{ id, kind, title, error }`. */
+/** Each is `{ id, kind, title }`, with an `error`, or with `results`, `warnings` and perhaps a `time_ms`. */
 export const notifications = [];
 
 let lastId = 0;
@@ -19,10 +20,20 @@ export function dismiss(id) {
     redraw();
 }
 
-export function notifySuccess(title) {
-    const id = add({ kind: "good", title });
-    announce(title);
-    setTimeout(() => dismiss(id), SUCCESS_MS);
+/** Reports an accepted request with vastskyd's `warnings`, and with the `results` of its jobs. It is
+ * green only if it `isRoutine`, since other results must be read. `isLate`: the user may be elsewhere.
+ * Returns the notification's id. */
+export function notifyResult(title, { results = [], warnings = [], isRoutine = true, isRunning = false, isLate = false } = {}) {
+    const mustBeRead = warnings.length > 0 || (!isRoutine && results.length > 0);
+    const kind = warnings.length > 0 ? "warning" : isRunning ? "busy" : mustBeRead ? "info" : "good";
+    const stays = mustBeRead || isLate;
+    const id = add({ kind, title, results, warnings, time_ms: stays && now_ms() });
+    announce([title, ...results, ...warnings].join(". "));
+    if (mustBeRead && !isLate)
+        scrollTo(0, 0);
+    if (!stays)
+        setTimeout(() => dismiss(id), SUCCESS_MS);
+    return id;
 }
 
 export const dismissTransient = () => notifications.filter(each => each.transient).forEach(each => dismiss(each.id));

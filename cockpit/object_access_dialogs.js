@@ -6,7 +6,6 @@ import { ApiError } from "./dbus.js";
 import { errorText, openDialog } from "./dialog.js";
 import { h } from "./dom.js";
 import { format, repeatOption, shellQuote, size, splitList, timestamp } from "./format.js";
-import { execute } from "./jobs.js";
 import { storeRequest } from "./object_dialogs.js";
 import { table } from "./table.js";
 import * as spellings from "./spellings.js";
@@ -66,10 +65,10 @@ export function addKey(store) {
             "objects", "key", "add", store.name, name || "NAME", ...repeatOption("--bucket", splitList(buckets)),
             ...(read_only ? ["--read-only"] : []), ...(append_only ? ["--append-only"] : []),
         ],
-        submit: async (values, key) => {
+        submit: async (values, key, run) => {
             let failure = null;
             try {
-                await execute(request(values), key, format(_("Added key $0"), values.name));
+                await run(request(values), key);
             } catch (error) { // the key stays if only its job has failed
                 const { keys } = await api.objectStore(store.name).catch(() => ({ keys: [] }));
                 if (!keys.some(each => each.key_id === id))
@@ -91,15 +90,18 @@ export const removeKey = (store, key) => openDialog({
     intro: () => h("p", null, _("Clients and presigned URLs that use the key stop working. Their objects are kept.")),
     request: () => storeRequest(store, "RemoveStoreKey", "s", [key.key_id]),
     command: () => ["objects", "key", "remove", store.name, key.name],
-    success: () => format(_("Removed key $0"), key.name),
 });
 
 export function configureSpread(store) {
-    const { bucket = "", networks = [], read_only = false, at_time = 0, at_name = "" } = store.spread ?? {};
+    const valuesOf = ({ spread }) => {
+        const { bucket = "", networks = [], read_only = false, at_time = 0, at_name = "" } = spread ?? {};
+        return { bucket, networks: networks.join(" "), read_only, at_time, at_name };
+    };
     openDialog({
         title: format(_("SpreadOSD API of object store $0"), store.name),
         button: _("Save"),
-        values: { bucket, networks: networks.join(" "), read_only },
+        values: valuesOf(store),
+        current: async () => valuesOf(await api.objectStore(store.name)),
         intro: () => h("p", null, _("The API has no authentication or encryption. Saving restarts the gateways.")),
         fields: () => [
             { name: "bucket", label: _("Bucket") },
@@ -107,15 +109,14 @@ export function configureSpread(store) {
             { name: "read_only", label: _("Read only"), kind: "checkbox" },
         ],
         valid: values => values.bucket.trim() && splitList(values.networks).length > 0,
-        request: values => storeRequest(store, "SetStoreSpread", "", [], api.compact({
+        request: ({ at_time, at_name, ...values }) => storeRequest(store, "SetStoreSpread", "", [], api.compact({
             bucket: values.bucket.trim(), networks: splitList(values.networks), read_only: values.read_only, at_time, at_name,
         })),
-        command: values => [
+        command: ({ at_time, at_name, ...values }) => [
             "objects", "spread", store.name, "--bucket", values.bucket.trim() || "BUCKET",
             repeatOption("--allow", values.networks.trim() ? splitList(values.networks) : ["NETWORK"]),
             values.read_only && "--read-only", at_time && ["--at-time", String(at_time / 1e6)], at_name && ["--at-name", at_name],
         ].filter(Boolean).flat(),
-        success: () => format(_("Saved the settings of object store $0"), store.name),
     });
 }
 
@@ -126,7 +127,6 @@ export const stopSpread = store => openDialog({
     intro: () => h("p", null, _("The gateways restart. The bucket stays accessible through S3.")),
     request: () => storeRequest(store, "SetStoreSpread"),
     command: () => ["objects", "spread", store.name, "--off"],
-    success: () => format(_("Saved the settings of object store $0"), store.name),
 });
 
 const VERSION_COLUMNS = [

@@ -5,8 +5,8 @@ import { ROOT } from "./dbus.js";
 import { openDialog } from "./dialog.js";
 import { h } from "./dom.js";
 import { format, parseSize, repeatOption, splitList } from "./format.js";
-import { dryRun } from "./jobs.js";
 import { copiesField, defaultLayout } from "./layouts.js";
+import { preview } from "./remarks.js";
 import { automaticHeadField } from "./share_dialogs.js";
 import { NAME, listHeads, nameError, sizeArgument, sizeField, thinField } from "./volume_dialogs.js";
 
@@ -60,7 +60,6 @@ export async function create() {
             "--address", values.address.trim() || "ADDRESS", ...repeatOption("--dns-name", splitList(values.dns_names)),
             ...placementArguments(values), "--no-key",
         ],
-        success: ({ name }) => format(_("Created object store $0"), name),
         goTo: ({ name }) => ["objects", name],
     });
 }
@@ -86,7 +85,6 @@ export function configure(store) {
                 ...(dns_names?.length === 0 ? ["--no-dns-names"] : repeatOption("--dns-name", dns_names ?? [])),
             ];
         },
-        success: () => format(_("Saved the settings of object store $0"), store.name),
     });
 }
 
@@ -106,9 +104,8 @@ export function remove(store) {
         ],
         valid: ({ confirmation }) => confirmation === store.name,
         request,
-        check: values => dryRun(request(values)),
+        check: values => preview(request(values)),
         command: ({ keep }) => ["objects", "delete", store.name, ...(keep ? ["--keep-volumes"] : [])],
-        success: () => format(_("Deleted object store $0"), store.name),
         goTo: () => ["objects"],
     });
 }
@@ -128,7 +125,6 @@ export async function addSet(store) {
             "objects", "set", "add", store.name, sizeArgument(values.size),
             ...(values.weight === DEFAULT_WEIGHT ? [] : ["--weight", values.weight || "WEIGHT"]), ...placementArguments(values),
         ],
-        success: () => format(_("Added a set to object store $0"), store.name),
     });
 }
 
@@ -141,7 +137,6 @@ export const setWeight = (store, set) => openDialog({
     valid: ({ weight }) => WEIGHT.test(weight),
     request: ({ weight }) => storeRequest(store, "SetStoreWeight", "xx", [set.id, Number(weight)]),
     command: ({ weight }) => ["objects", "set", "weight", store.name, String(set.id), weight || "WEIGHT"],
-    success: () => format(_("Changed the weight of set $0"), set.id),
 });
 
 export const removeSet = (store, set) => openDialog({
@@ -152,5 +147,4 @@ export const removeSet = (store, set) => openDialog({
         _("Moves the set's files to the other sets, and then deletes volume $0. All objects stay accessible."), set.volume)),
     request: () => storeRequest(store, "RemoveStoreSet", "x", [set.id]),
     command: () => ["objects", "set", "remove", store.name, String(set.id)],
-    success: () => format(_("Removed set $0"), set.id),
 });

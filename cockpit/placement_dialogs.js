@@ -41,7 +41,6 @@ export function setVolumeClass(volume) {
         valid: ({ disk_class }) => !disk_class || CLASS.test(disk_class),
         request: ({ disk_class }) => volumeRequest(volume, "SetClass", "s", [disk_class]),
         command: ({ disk_class }) => ["volume", "set", volume.name, ...(disk_class ? ["--class", disk_class] : ["--no-class"])],
-        success: () => format(_("Changed the class of $0"), volume.name),
     });
 }
 
@@ -75,6 +74,5 @@ export async function rebalance() {
         request: () => ({ object: ROOT, member: "Rebalance" }),
         check: async () => null, // a dry run would plan the moves again every few seconds
         command: () => ["cluster", "rebalance"],
-        success: () => _("Rebalanced the disks"),
     });
 }

@@ -3,11 +3,11 @@
 import * as api from "./api.js";
 import { retentionText, scheduleForm, timeText } from "./backup_dialogs.js";
 import { button, card, commaList, note, rowButton, standbyLink } from "./components.js";
-import { ROOT, toVariants } from "./dbus.js";
+import { ApiError, ROOT, toVariants } from "./dbus.js";
 import { openDialog, withErrorReport } from "./dialog.js";
 import { h } from "./dom.js";
 import { exactDuration, format, number, repeatOption } from "./format.js";
-import { INTERVALS, intervalLabel } from "./snapshot_dialogs.js";
+import { intervalLabel, intervalOptions } from "./snapshot_dialogs.js";
 import { table } from "./table.js";
 import { listHeads, protectionHelp, standbyOptions } from "./volume_dialogs.js";
 
@@ -62,13 +62,31 @@ const mode = value => value === undefined ? "" : value ? "on" : "off";
 const modeField = (name, label, help) =>
     ({ name, label, help, kind: "select", options: [["", _("Not set")], ["on", _("On")], ["off", _("Off")]] });
 
+const backupForm = policy => scheduleForm(policy?.backup_every_s ? backupStatus(policy) : null);
+
 async function edit(old) {
-    const [heads, { targets = [] }] = await Promise.all([listHeads(), api.backupTargets()]);
-    const backups = scheduleForm(old?.backup_every_s ? backupStatus(old) : null);
-    const intervals = [...new Set([...INTERVALS.keys(), old?.snapshot_every_s ?? 0])];
-    // A removed host or target has no option by which it could be deselected.
-    const standby = old?.standby?.filter(name => standbyOptions(heads).some(([each]) => each === name));
-    const target = targets.find(each => each.name === old?.target) ?? targets[0];
+    const loadChoices = async () => [await listHeads(), (await api.backupTargets()).targets ?? []];
+    let [heads, targets] = await loadChoices();
+    const backups = backupForm(old);
+    const valuesOf = policy => {
+        // A removed host or target has no option by which it could be deselected.
+        const standby = policy?.standby?.filter(name => standbyOptions(heads).some(([each]) => each === name));
+        const target = targets.find(each => each.name === policy?.target) ?? targets[0];
+        return {
+            name: policy?.name ?? "", labels: policy?.labels.join(" ") ?? "",
+            snapshots: String(policy?.snapshot_every_s ?? ""), keep_snapshots: String(policy?.snapshot_keep ?? DEFAULT_KEEP),
+            backups: mode(policy?.backup_every_s), target: target?.name ?? "", ...backupForm(policy).values,
+            failover: mode(policy?.standby?.length), standby: standby?.length ? standby : ["any"],
+            protection: mode(policy?.protected),
+        };
+    };
+    const current = async () => {
+        const found = (await api.policies()).policies.find(each => each.name === old.name);
+        if (!found)
+            throw new ApiError("NotFound", format(_("There is no policy $0."), old.name));
+        [heads, targets] = await loadChoices();
+        return valuesOf(found);
+    };
     const policyOf = values => ({
         name: values.name, labels: values.labels.split(/\s+/).filter(Boolean),
         ...(values.snapshots && { snapshot_every_s: Number(values.snapshots), snapshot_keep: Number(values.keep_snapshots) }),
@@ -80,13 +98,8 @@ async function edit(old) {
     openDialog({
         title: old ? format(_("Policy $0"), old.name) : _("Create a policy"),
         button: old ? _("Save") : _("Create"),
-        values: {
-            name: old?.name ?? "", labels: old?.labels.join(" ") ?? "",
-            snapshots: String(old?.snapshot_every_s ?? ""), keep_snapshots: String(old?.snapshot_keep ?? DEFAULT_KEEP),
-            backups: mode(old?.backup_every_s), target: target?.name ?? "", ...backups.values,
-            failover: mode(old?.standby?.length), standby: standby?.length ? standby : ["any"],
-            protection: mode(old?.protected),
-        },
+        values: valuesOf(old),
+        current: old && current,
         fields: values => [
             !old && {
                 name: "name", label: _("Name"),
@@ -95,7 +108,7 @@ async function edit(old) {
             { name: "labels", label: _("Labels"), help: _("A volume must have all of these, separated by spaces. Without any, all volumes match.") },
             {
                 name: "snapshots", label: _("Snapshots"), kind: "select",
-                options: [["", _("Not set")], ...intervals.map(each => [String(each), intervalLabel(each)])],
+                options: [["", _("Not set")], ...intervalOptions(old?.snapshot_every_s ?? 0, values.snapshots)],
             },
             Number(values.snapshots) > 0 && {
                 name: "keep_snapshots", label: _("Snapshots to keep"),

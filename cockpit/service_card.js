@@ -67,9 +67,11 @@ function configure(volume) {
     const defaultPath = `/srv/vastsky/${volume.name}`;
     const mount_point = volume.service && volume.service.mount_point !== defaultPath ? volume.service.mount_point : "";
     const joined = options => [...options].sort().join(",");
+    // Only what the user has changed is sent, so that it does not undo another administrator's change.
     const settings = values => ({
-        units: splitList(values.units), no_units: units.length > 0 && splitList(values.units).length === 0,
-        address: values.address.trim(), no_address: Boolean(address) && !values.address.trim(),
+        units: String(splitList(values.units)) === String(units) ? [] : splitList(values.units),
+        no_units: units.length > 0 && splitList(values.units).length === 0,
+        address: values.address === address ? "" : values.address, no_address: Boolean(address) && !values.address.trim(),
         owner: values.owner.trim() === owner ? null : values.owner.trim(), mkfs: values.mkfs,
         ...values.host_network === host_network ? {} : { host_network: values.host_network },
         ...values.mount_point === mount_point ? {} : { mount_point: values.mount_point },
@@ -116,7 +118,7 @@ function stop(volume) {
         title: format(_("Stop the services of volume $0"), volume.name),
         button: _("Stop services"),
         dangerous: true,
-        intro: () => h("p", null, _("Clients are disconnected, and the volume is unmounted. Its data is kept.")),
+        intro: () => h("p", null, _("Clients are disconnected, and the volume is unmounted. Its data is kept, but the settings of its services are deleted.")),
         request: () => volumeRequest(volume, "StopServing"),
         command: () => ["volume", "serve", volume.name, "--stop"],
         success: () => format(_("Stopped the services of volume $0"), volume.name),

@@ -5,8 +5,8 @@ import { ROOT } from "./dbus.js";
 import { openDialog } from "./dialog.js";
 import { h } from "./dom.js";
 import { format, number, parseSize, repeatOption } from "./format.js";
-import { dryRun, execute } from "./jobs.js";
 import { defaultLayout, layoutArguments, layoutFields, layoutOptions } from "./layouts.js";
+import { preview } from "./remarks.js";
 import { nfsNetworks } from "./spellings.js";
 import {
     NAME, encryptField, headOptions, listHeads, nameError, sizeArgument, sizeField, standbyOptions, thinField, volumeRequest,
@@ -103,7 +103,6 @@ export async function create() {
             "share", "create", name || "NAME", sizeArgument(size), ...accessArguments(others),
             ...layoutArguments(others), ...(thin ? ["--thin"] : []), ...(encrypt ? ["--encrypt"] : []),
         ],
-        success: ({ name }) => format(_("Created share $0"), name),
         goTo: ({ name }) => ["shares", name],
     });
 }
@@ -123,7 +122,6 @@ export async function adopt(volume) {
         request: ({ address, nfs, smb, time_machine, head, ...others }) =>
             volumeRequest(volume, "Share", "s", [address.trim()], { nfs: parseNfs(nfs), smb, time_machine, head, ...joinOptions(others) }),
         command: values => ["share", "adopt", volume.name, ...accessArguments(values)],
-        success: () => format(_("Created share $0"), volume.name),
         goTo: () => ["shares", volume.name],
     });
 }
@@ -157,7 +155,6 @@ export async function configure(share) {
             return { ...volumeRequest(share, "SetShare"), options: { ...others, ...lists } };
         },
         command: values => ["share", "set", share.name, ...setArguments(changes(values))],
-        success: () => format(_("Saved the settings of share $0"), share.name),
     });
 }
 
@@ -195,9 +192,8 @@ export function remove(share) {
         ],
         valid: ({ confirmation }) => confirmation === share.name,
         request,
-        check: values => dryRun(request(values)),
+        check: values => preview(request(values)),
         command: ({ keep }) => ["share", "delete", share.name, ...(keep ? ["--keep-volume"] : [])],
-        success: () => format(_("Deleted share $0"), share.name),
         goTo: () => ["shares"],
     });
 }
@@ -213,9 +209,7 @@ export const passwordFields = ({ password, repeated }) => [
 export const isPasswordValid = ({ password, repeated }) => password.trim() && password === repeated;
 
 /** A request with a password takes no idempotency key. */
-const openPasswordDialog = spec => openDialog({
-    ...spec, submit: values => execute(spec.request(values), null, spec.success(values)),
-});
+const openPasswordDialog = spec => openDialog({ ...spec, submit: (values, _key, run) => run(spec.request(values), null) });
 
 export const addUser = share => openPasswordDialog({
     title: format(_("Add a user to share $0"), share.name),
@@ -239,7 +233,6 @@ export const addUser = share => openPasswordDialog({
     command: ({ user, uid, read_only }) => [
         "share", "user", "add", share.name, user || "USER", ...(uid ? ["--uid", uid] : []), ...(read_only ? ["--read-only"] : []),
     ],
-    success: ({ user }) => format(_("Added user $0"), user),
 });
 
 export const setPassword = (share, user) => openPasswordDialog({
@@ -250,7 +243,6 @@ export const setPassword = (share, user) => openPasswordDialog({
     valid: isPasswordValid,
     request: ({ password }) => volumeRequest(share, "SetSharePassword", "ss", [user, password]),
     command: () => ["share", "user", "password", share.name, user],
-    success: () => format(_("Changed the password of $0"), user),
 });
 
 export const removeUser = (share, user) => openDialog({
@@ -260,5 +252,4 @@ export const removeUser = (share, user) => openDialog({
     intro: () => h("p", null, _("The user can no longer log in. The user's files are kept.")),
     request: () => volumeRequest(share, "RemoveShareUser", "s", [user]),
     command: () => ["share", "user", "remove", share.name, user],
-    success: () => format(_("Removed user $0"), user),
 });

@@ -94,7 +94,6 @@ async function addUser(volume) {
         intro: _("The hosts' programs must coordinate their access. A file system such as ext4 is destroyed if it is mounted twice."),
         request: ({ head }) => volumeRequest(volume, "Attach", "s", [head], { also: true }),
         command: ({ head }) => ["volume", "attach", volume.name, head || "HEAD", "--also"],
-        success: ({ head }) => format(_("Attached volume $0 to $1"), volume.name, head),
     });
 }
 
@@ -105,7 +104,6 @@ async function move(volume) {
         intro: _("All hosts keep their devices. Their I/O waits during the move."),
         request: ({ head }) => volumeRequest(volume, "Move", "s", [head]),
         command: ({ head }) => ["volume", "move", volume.name, head || "HEAD"],
-        success: ({ head }) => format(_("Moved the head of volume $0 to $1"), volume.name, head),
     });
 }
 
@@ -117,6 +115,5 @@ function detach(volume, head) {
             _("Removes the device from $0. Unmount it first: a volume that is in use cannot be detached."), head)),
         request: () => volumeRequest(volume, "Detach", "", [], { head }),
         command: () => ["volume", "detach", volume.name, "--from", head],
-        success: () => format(_("Detached volume $0 from $1"), volume.name, head),
     });
 }

@@ -1,9 +1,12 @@
 // Dialogs for the snapshots of one volume.
 
+import * as api from "./api.js";
 import { openDialog } from "./dialog.js";
 import { h } from "./dom.js";
 import { exactDuration, format } from "./format.js";
-import { nameError, volumeRequest } from "./volume_dialogs.js";
+import { dryRun } from "./jobs.js";
+import { remarksView } from "./remarks.js";
+import { followersNote, nameError, volumeRequest } from "./volume_dialogs.js";
 
 const _ = cockpit.gettext;
 
@@ -29,18 +32,23 @@ export function create(volume) {
         valid: isValidName,
         request: ({ name }) => volumeRequest(volume, "Snapshot", "s", [name]),
         command: ({ name }) => ["snapshot", "create", fullName(volume, name)],
-        success: () => format(_("Created a snapshot of volume $0"), volume.name),
     });
 }
 
-/** A dialog without fields. `title` and `success` have $0 for the snapshot. */
+/** A dialog without fields. `title` and `success` have $0 for the snapshot. A `dangerous` one affects followers. */
 function confirm(volume, name, { title, intro, member, command, success, ...rest }) {
+    const request = () => volumeRequest(volume, member, "s", [name]);
     openDialog({
         title: format(title, fullName(volume, name)),
         intro: () => h("p", null, intro),
-        request: () => volumeRequest(volume, member, "s", [name]),
+        request,
+        check: async () => {
+            const remarks = await dryRun(request());
+            // A leader of the previous release names no objects.
+            return [rest.dangerous && remarks.planned.length === 0 && followersNote(volume), remarksView(remarks)];
+        },
         command: () => [...command, fullName(volume, name)],
-        success: () => format(success, fullName(volume, name)),
+        success: () => success && format(success, fullName(volume, name)),
         ...rest,
     });
 }
@@ -49,7 +57,7 @@ export const remove = (volume, name) => confirm(volume, name, {
     title: _("Delete snapshot $0"),
     button: _("Delete"),
     dangerous: true,
-    intro: _("The snapshot is deleted permanently. The volume is not affected."),
+    intro: _("The snapshot is deleted permanently."),
     member: "DeleteSnapshot",
     command: ["snapshot", "delete"],
     success: _("Deleted snapshot $0"),
@@ -72,7 +80,6 @@ export const attach = (volume, name) => confirm(volume, name, {
         volume.head, `/dev/vastsky/${fullName(volume, name)}`),
     member: "AttachSnapshot",
     command: ["volume", "attach"],
-    success: _("Attached snapshot $0"),
 });
 
 export const detach = (volume, name) => confirm(volume, name, {
@@ -81,7 +88,6 @@ export const detach = (volume, name) => confirm(volume, name, {
     intro: _("Removes the snapshot's device, unless it is in use. The snapshot is kept."),
     member: "DetachSnapshot",
     command: ["volume", "detach"],
-    success: _("Detached snapshot $0"),
 });
 
 export const INTERVALS = new Map([
@@ -90,19 +96,23 @@ export const INTERVALS = new Map([
 
 export const intervalLabel = seconds => INTERVALS.get(seconds) ?? format(_("Every $0"), exactDuration(seconds));
 
+/** The options of a list of intervals: the usual ones, and `others`. */
+export const intervalOptions = (...others) =>
+    [...new Set([...INTERVALS.keys(), ...others.map(Number)])].map(each => [String(each), intervalLabel(each)]);
+
 export function schedule(volume) {
-    const intervals = [...new Set([...INTERVALS.keys(), volume.snapshot_every_s])];
-    const currentKeep = volume.snapshot_keep || DEFAULT_KEEP;
+    const valuesOf = ({ snapshot_every_s, snapshot_keep }) => ({ every: String(snapshot_every_s), keep: String(snapshot_keep || DEFAULT_KEEP) });
     openDialog({
         title: format(_("Snapshot schedule of volume $0"), volume.name),
         button: _("Save"),
-        values: { every: String(volume.snapshot_every_s), keep: String(currentKeep) },
+        values: valuesOf(volume),
+        current: async () => valuesOf(await api.volume(volume.id)),
         intro: () => h("p", null,
             _("Scheduled snapshots are created while the volume is attached. The schedule never deletes manual snapshots.")),
         fields: ({ every, keep }) => [
             {
                 name: "every", label: _("Frequency"), kind: "select",
-                options: intervals.map(each => [String(each), intervalLabel(each)]),
+                options: intervalOptions(volume.snapshot_every_s, every),
             },
             every !== "0" && {
                 name: "keep", label: _("Snapshots to keep"), error: !COUNT.test(keep) && _("Enter a number of at least 1."),
@@ -110,7 +120,7 @@ export function schedule(volume) {
         ],
         valid: ({ every, keep }) => every === "0" || COUNT.test(keep),
         request: ({ every, keep }) => volumeRequest(
-            volume, "SetSnapshotSchedule", "dx", [Number(every), every === "0" ? currentKeep : Number(keep)]),
+            volume, "SetSnapshotSchedule", "dx", [Number(every), every === "0" ? DEFAULT_KEEP : Number(keep)]),
         command: ({ every, keep }) => ["volume", "set", volume.name, "--snapshot-every",
             ...(every === "0" ? ["0"] : [exactDuration(Number(every)), "--keep", keep])],
         success: () => format(_("Saved the snapshot schedule of volume $0"), volume.name),

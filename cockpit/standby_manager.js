@@ -6,7 +6,7 @@ import { ROOT, call } from "./dbus.js";
 import { openDialog, withErrorReport } from "./dialog.js";
 import { h } from "./dom.js";
 import { format, number, timestamp } from "./format.js";
-import { notifySuccess } from "./notifications.js";
+import { notifyResult } from "./notifications.js";
 import { refresh } from "./store.js";
 
 const _ = cockpit.gettext;
@@ -78,7 +78,7 @@ async function takeOver() {
 }
 
 function announce({ node }) {
-    notifySuccess(format(_("$0 is the manager"), node));
+    notifyResult(format(_("$0 is the manager"), node));
     refresh();
 }
 

@@ -6,11 +6,12 @@ import { ApiError, ROOT, objectPath } from "./dbus.js";
 import { openDialog } from "./dialog.js";
 import { h } from "./dom.js";
 import { exactSize, format, mayBeGrouped, number, parseSize, repeatOption, size } from "./format.js";
-import { dryRun, execute } from "./jobs.js";
+import { execute } from "./jobs.js";
 import {
     countOptions, defaultLayout, geometry, layoutArguments, layoutFields, layoutOptions, layoutValues, toleranceText,
 } from "./layouts.js";
 import { notifyError } from "./notifications.js";
+import { preview } from "./remarks.js";
 import { store } from "./store.js";
 
 const _ = cockpit.gettext;
@@ -90,13 +91,10 @@ export async function create() {
         request,
         check: async values => {
             const fits = !values.thin && !values.for_guest && parseSize(values.size) > 0 && await checkFit(values);
-            if (valid(values))
-                await dryRun(request(values));
-            return fits;
+            return [fits, valid(values) && await preview(request(values))];
         },
         command: values => createCommand(placed(values)),
         onDone: values => placed(values).head && attachNew(values.name, values.head),
-        success: ({ name }) => format(_("Created volume $0"), name),
         goTo: ({ name }) => ["volumes", name],
     });
 }
@@ -107,9 +105,10 @@ const createCommand = ({ name, size, thin, for_guest, encrypt, follow, head, sta
     ...repeatOption("--standby", standby), ...(head ? ["--attach", head] : []),
 ];
 
-const attachNew = (name, head) =>
-    execute(volumeRequest({ id: name }, "Attach", "s", [head]), null, format(_("Attached volume $0 to $1"), name, head))
-        .catch(error => notifyError(format(_("Attach volume $0"), name), error));
+function attachNew(name, head) {
+    const title = format(_("Attach volume $0"), name);
+    execute(volumeRequest({ id: name }, "Attach", "s", [head]), null, { title }).catch(error => notifyError(title, error));
+}
 
 async function checkFit(values) {
     const { layout, copies, legs } = layoutOptions(values);
@@ -148,7 +147,7 @@ export function defaultHead(heads) {
     return (head ?? heads[0])?.id ?? "";
 }
 
-const followersNote = ({ followers }) => followers?.length > 0 &&
+export const followersNote = ({ followers }) => followers?.length > 0 &&
     h("p", null, format(_("This includes its followers: $0."), followers.join(", ")));
 
 export async function attach(volume) {
@@ -167,7 +166,6 @@ export async function attach(volume) {
         ],
         request: ({ head, force }) => volumeRequest(volume, "Attach", "s", [head], { force }),
         command: ({ head, force }) => ["volume", "attach", volume.name, head, ...(force ? ["--force"] : [])],
-        success: ({ head }) => format(_("Attached volume $0 to $1"), volume.name, head),
     });
 }
 
@@ -184,7 +182,6 @@ export function detach(volume) {
         ],
         request: () => volumeRequest(volume, "Detach"),
         command: () => ["volume", "detach", volume.name],
-        success: () => format(_("Detached volume $0"), volume.name),
     });
 }
 
@@ -208,7 +205,6 @@ export async function failOver(volume) {
         valid: ({ head }) => head,
         request: ({ head }) => volumeRequest(volume, "Failover", "", [], { head }),
         command: ({ head }) => ["volume", "failover", volume.name, ...(head ? [head] : [])],
-        success: ({ head }) => format(_("Attached volume $0 to $1"), volume.name, head),
     });
 }
 
@@ -217,24 +213,18 @@ export const errorNotes = volumes => [...new Set(volumes.flatMap(each => each.er
     .map(text => h("p", { key: text }, icon("bad"), " ", message(text)));
 
 export function remove(volume) {
-    const snapshots = volume.snapshots.length;
     const request = () => volumeRequest(volume, "Delete");
     openDialog({
         title: format(_("Delete volume $0"), volume.name),
         button: _("Delete"),
         dangerous: true,
         values: { confirmation: "" },
-        intro: () => [errorNotes([volume]), h("p", null, snapshots
-            ? format(ngettext(
-                "The volume's data and $0 snapshot are deleted permanently.",
-                "The volume's data and $0 snapshots are deleted permanently.", snapshots), number(snapshots))
-            : _("The volume's data is deleted permanently."))],
+        intro: () => [errorNotes([volume]), h("p", null, _("The volume's data and snapshots are deleted permanently."))],
         fields: () => [{ name: "confirmation", label: format(_("Type $0 to confirm"), volume.name) }],
         valid: ({ confirmation }) => confirmation === volume.name,
         request,
-        check: () => dryRun(request()),
+        check: () => preview(request()),
         command: () => ["volume", "delete", volume.name],
-        success: () => format(_("Deleted volume $0"), volume.name),
         goTo: () => ["volumes"],
     });
 }
@@ -260,7 +250,6 @@ export function grow(volume) {
         valid,
         request: values => volumeRequest(volume, "Grow", "t", [parseSize(values.size)]),
         command: values => ["volume", "grow", volume.name, sizeArgument(values.size)],
-        success: values => format(_("Grew volume $0 to $1"), volume.name, size(parseSize(values.size))),
     });
 }
 
@@ -305,13 +294,14 @@ export function setLabels(volume) {
 }
 
 export function setRedundancy(volume) {
-    const before = layoutValues(volume);
+    let before = layoutValues(volume);
     // Empty if only the number of copies changes, which keeps the layout.
     const layoutOf = values => values.layout || (before.layout && "raid1");
     openDialog({
         title: format(_("Change the redundancy of volume $0"), volume.name),
         button: _("Change"),
         values: before,
+        current: async () => before = layoutValues(await api.volume(volume.id)),
         intro: () => h("p", null, _("The volume stays online while data is copied in the background.")),
         fields: values => layoutFields(values, { isNew: false }),
         valid: values => ["layout", values.layout || "copies"].some(name => values[name] !== before[name]),
@@ -321,7 +311,6 @@ export function setRedundancy(volume) {
         command: values => ["volume", "set", volume.name, ...(values.layout
             ? layoutArguments(values)
             : [...(before.layout ? ["--layout", "raid1"] : []), "--copies", values.copies])],
-        success: () => format(_("Changed the redundancy of volume $0"), volume.name),
     });
 }
 
@@ -382,7 +371,6 @@ export function scrub(volume) {
         request: values => volumeRequest(volume, "Scrub", "", [], values),
         command: ({ rewrite_parity, keep }) =>
             ["volume", "scrub", volume.name, ...(keep ? ["--keep", keep] : []), ...(rewrite_parity ? ["--rewrite-parity"] : [])],
-        success: () => format(_("Scrubbed volume $0"), volume.name),
     });
 }
 
@@ -396,7 +384,6 @@ export function compact(volume) {
         ],
         request: () => volumeRequest(volume, "Compact", "", []),
         command: () => ["volume", "compact", volume.name],
-        success: () => format(_("Compacted volume $0"), volume.name),
     });
 }
 
@@ -414,7 +401,6 @@ export function clone(volume, snapshot = "") {
         valid: ({ name, size }) => NAME.test(name) && !sizeError(size),
         request: ({ name, size }) => volumeRequest(volume, "Clone", "s", [name], { snapshot, size_bytes: size && parseSize(size) }),
         command: ({ name, size }) => ["volume", "clone", source, name || "NEW", ...(size ? ["--size", sizeArgument(size)] : [])],
-        success: () => format(_("Cloned $0"), source),
         goTo: ({ name }) => ["volumes", name],
     });
 }

@@ -35,6 +35,7 @@ export async function load(_options, name) {
         api.volume(name), api.runningJobs(), dialogs.listHeads(), api.backupTargets()]);
     volume.onlineHeads = heads.filter(dialogs.isOnline).map(each => each.id);
     volume.backupTargets = targets?.map(each => each.name);
+    volume.main = volume.follows && await api.volume(volume.follows).catch(() => null); // it may be lost
     return { volume, jobs: jobs.filter(job => job.subject === volume.id), events: await loadRecentEvents(volume.id) };
 }
 
@@ -259,9 +260,10 @@ function keptNote({ segments }) {
 }
 
 function snapshotsCard(volume) {
-    const schedule = volume.snapshot_every_s
+    const scheduled = volume.main?.snapshot_every_s ? volume.main : volume;
+    const schedule = scheduled.snapshot_every_s
         ? format(_("Schedule: $0, keeping the last $1."),
-            snapshotDialogs.intervalLabel(volume.snapshot_every_s), number(volume.snapshot_keep))
+            snapshotDialogs.intervalLabel(scheduled.snapshot_every_s), number(scheduled.snapshot_keep))
         : _("No schedule");
     const buttons = [
         button(_("Create snapshot"), () => snapshotDialogs.create(volume), { needs: request(volume, "Snapshot", "s", [""]) }),
@@ -277,7 +279,7 @@ function snapshotsCard(volume) {
         { title: "", cell: each => snapshotActions(volume, each) },
     ];
     return card(_("Snapshots"), { key: "snapshots", actions: buttons },
-        h("p", { class: "note" }, schedule),
+        h("p", { class: "note" }, schedule, scheduled !== volume && [" ", format(_("It is that of the main volume $0."), scheduled.name)]),
         volume.snapshots.length > 0 &&
             sortedTable({ label: _("Snapshots"), columns, rows: [...volume.snapshots].reverse(), key: each => each.name }));
 }

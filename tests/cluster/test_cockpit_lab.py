@@ -93,7 +93,7 @@ def test_only_an_administrator_can_detach(cluster: Cluster, host: str, tmp_path:
             page.click("Detach", css=".card-header button")
             page.shows("vastskyctl volume detach seen")
             page.click("Detach")
-            page.shows("Detached volume seen")
+            page.shows("Volume seen detached from")
             assert cluster.volume("seen").attachment is None
 
 

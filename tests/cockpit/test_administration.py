@@ -80,7 +80,7 @@ def test_settings_racks_roles_and_the_bundle(host: SimulatedHost, show: Show) ->
     page.field("Head role: attaches volumes").click()
     assert_command(page, "node set host2 --rack b --role storage")
     page.click(*SAVE)
-    page.shows("Saved the settings of host host2")
+    page.shows("Rack and roles of host host2 (done)")
     assert (node(host, "host2").rack, node(host, "host2").roles) == ("b", ("storage",))
 
 
@@ -100,12 +100,12 @@ def test_services_that_are_down_offer_a_failover(host: SimulatedHost, show: Show
     host.do(lambda _: fast_forward(DEAD_S))
     page.click("Fail over")
     page.click("Fail over", "dialog button")
-    page.shows("Attached volume docs to")
+    page.shows("Volume docs attached on")
     page.click("Object stores")
     page.click("media", css="th a")
     page.click("Fail over: media-index")
     page.click("Fail over", "dialog button")
-    page.shows("Attached volume media-index to")
+    page.shows("Volume media-index attached on")
 
 
 def test_a_rebuild_is_postponed_until_the_host_returns(host: SimulatedHost, show: Show) -> None:
@@ -121,7 +121,7 @@ def test_a_rebuild_is_postponed_until_the_host_returns(host: SimulatedHost, show
     page.field("Duration").type("1 day")
     assert_command(page, "node maintain host2 --for 1d --until-online --force")
     page.click("Postpone rebuild", "dialog button")
-    page.shows("Postponed the rebuild of host host2", "End maintenance")
+    page.shows("its rebuild is postponed", "End maintenance")
     page.hides("Postpone rebuild")
     page.shows("The rebuild starts in 24 hours")
     host.do(lambda cluster: cluster.power_on("host2"))

@@ -36,7 +36,7 @@ def test_first_cluster_disks_and_volume(single: SimulatedHost, show: Show) -> No
     page.click(f"Enrol: {disk}0")
     page.shows(f"vastskyctl disk enrol {disk}0")
     page.click("Enrol")
-    page.shows(f"Enrolled disk {disk}0")
+    page.shows(f"{disk}0 enrolled")
     page.find("tr", "Online")  # the list is refreshed after the notice
     page.click("Enrol several")
     page.shows(f"vastskyctl disk enrol {disk}1 {disk}2")
@@ -49,12 +49,12 @@ def test_first_cluster_disks_and_volume(single: SimulatedHost, show: Show) -> No
     page.fill("Size", "100M")
     page.shows("The volume fits.", "vastskyctl volume create data 100M")
     page.press("Enter")
-    page.shows("Created volume data", "Not attached")
+    page.shows("Volume data created", "Not attached")
     page.click("Attach")
     page.shows("vastskyctl volume attach data host1")
     page.click("Attach")
     page.shows(
-        "Attached volume data to host1", "/dev/vastsky/data", "Healthy", "Requests in flight"
+        "Volume data attached on host1", "/dev/vastsky/data", "Healthy", "Requests in flight"
     )
     assert single.do(lambda cluster: cluster.world.hosts["host1"].has_volume("data"))
 
@@ -70,19 +70,19 @@ def test_shared_volume_gets_a_user_and_another_head(host: SimulatedHost, show: S
     page.click("Attach")
     page.shows("vastskyctl volume attach vm host1")
     page.click("Attach")
-    page.shows("Attached volume vm to host1")
+    page.shows("Volume vm attached on host1")
     page.click("Attach to another host")
     page.shows("mounted twice", "vastskyctl volume attach vm host2 --also")
     page.click("Attach")
-    page.shows("Attached volume vm to host2")
+    page.shows("Volume vm attached on host2")
     page.click("Move head")
     page.shows("vastskyctl volume move vm host2")
     page.click("Move")
-    page.shows("Moved the head of volume vm to host2")
+    page.shows("Move the head of volume vm (done)")
     page.click("Detach: host1")
     page.shows("vastskyctl volume detach vm --from host1")
     page.click("Detach")
-    page.shows("Detached volume vm from host1")
+    page.shows("Volume vm detached from host1")
     hosts = host.do(lambda cluster: dict(cluster.world.hosts))
     assert [name for name, each in hosts.items() if each.has_volume("vm")] == ["host2"]
 
@@ -101,7 +101,7 @@ def test_manual_failover_from_a_dead_host(host: SimulatedHost, show: Show) -> No
     page.click("Fail over")
     page.shows("host3 is fenced immediately", "vastskyctl volume failover web host1")
     page.click("Fail over")
-    page.shows("Attached volume web to host1")
+    page.shows("Volume web attached on host1")
     host.do(lambda cluster: cluster.power_on("host3"))
     page.click("Overview")
     page.shows("The cluster is healthy")
@@ -197,7 +197,7 @@ def test_disk_with_data_is_wiped_only_on_request(host: SimulatedHost, show: Show
     page.click("Erase the existing data", css="label")
     page.shows("vastskyctl disk enrol host2:/dev/disk/by-id/host2-2 --wipe")
     page.click("Enrol")
-    page.shows("Enrolled disk host2:/dev/disk/by-id/host2-2")
+    page.shows("host2:/dev/disk/by-id/host2-2 enrolled")
 
 
 def test_retire_disk(host: SimulatedHost, show: Show) -> None:
@@ -207,7 +207,7 @@ def test_retire_disk(host: SimulatedHost, show: Show) -> None:
     page.click(f"Retire: {disk}")
     page.shows("The data of 1 volume is moved", f"vastskyctl disk retire {disk}")
     page.click("Retire")
-    page.shows(f"Retired disk {disk}")
+    page.shows(f"Retire disk {disk} (done)")
     page.find("tr", "Not enrolled")
     assert disk not in host.do(lambda cluster: disks_of(cluster, "web"))
 
@@ -268,7 +268,7 @@ def test_classes_local_copy_and_rebalancing(host: SimulatedHost, show: Show) -> 
     page.click("Rebalance")
     page.shows("would move, copying", "vastskyctl cluster rebalance")
     page.click("Rebalance")
-    page.shows("Rebalanced the disks")
+    page.shows("Rebalance the disks (done)")
     assert disk not in host.do(lambda cluster: disks_of(cluster, "web"))
 
 
@@ -280,7 +280,7 @@ def test_grow_standby_copies_rename_scrub_and_clone(host: SimulatedHost, show: S
     page.shows("The new size must be larger.")
     page.fill("New size", "+40 mb")
     page.click("Grow")
-    page.shows("Grew volume web to 80.0 MiB")
+    page.shows("Grow volume web (done)")
     page.click(*MORE)
     page.click("Standby hosts")
     page.click("host3", css="label")
@@ -325,7 +325,7 @@ def test_snapshot_schedule_rollback_and_delete(host: SimulatedHost, show: Show) 
     page.shows("/dev/vastsky/web@monday")
     page.click("Detach: monday")
     page.click("Detach")
-    page.shows("Detached snapshot web@monday")
+    page.shows("Detach snapshot web@monday (done)")
     page.click("Schedule")
     page.field("Frequency").type("Daily")
     page.fill("Snapshots to keep", "7")
@@ -343,11 +343,11 @@ def test_snapshot_schedule_rollback_and_delete(host: SimulatedHost, show: Show) 
     page.click("Delete")
     page.hides("before-monday", css="table")
     page.click("Delete", css=".card-header button")
-    page.shows("The volume's data and")
+    page.find("dialog .planned", "Delete volume web and its")
     assert page.find("dialog .danger").text == "Delete"
     page.fill("to confirm", "web")
     page.click("Delete")
-    page.shows("Deleted volume web", "No volumes yet.")
+    page.shows("Volume web deleted", "No volumes yet.")
 
 
 def test_add_and_remove_hosts(host: SimulatedHost, show: Show) -> None:
@@ -379,7 +379,7 @@ def test_choose_three_managers(host: SimulatedHost, show: Show) -> None:
     page.click("host3", css="label")
     page.shows("vastskyctl cluster set --manager host1 --manager host2 --manager host3")
     page.click("Save")
-    # The notification appears only if the job ends within 3 s.
+    page.find(".notification", "The managers are")
     page.texts("tbody td:nth-child(3)", ["manager, storage, head"] * 3)
     assert len(host.do(managers)) == 3
 
@@ -532,7 +532,7 @@ def test_create_dialog_shows_errors_and_keeps_its_input(host: SimulatedHost, sho
     page.fill("Name", "web2")
     page.texts("[role=alert]", [])
     page.press("Enter")
-    page.shows("Created volume web2")
+    page.shows("Volume web2 created")
 
 
 def test_page_recovers_from_daemon_and_manager_outages(host: SimulatedHost, show: Show) -> None:
