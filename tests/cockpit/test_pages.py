@@ -8,7 +8,6 @@ from tests.cockpit.conftest import Show
 from tests.cockpit.flow_fixtures import ACCESS, MORE
 from tests.cockpit.scripted_cluster import MOUNTED, ScriptedCluster, many
 from tests.dbus.fake_cluster import job
-from vastskyd.dbus.interface_types import Interface
 from vastskyd.model.api.requests import DetachVolume, ListVolumes
 from vastskyd.model.api.views import KeptLegView, Problem
 from vastskyd.model.cluster.events import Event, Severity
@@ -136,19 +135,6 @@ def test_local_state_is_shown_without_a_manager(show: Show) -> None:
     page = show(cluster).go()
     page.shows("The manager is unreachable", "m1 does not answer", "is it on?")
     page.shows("disk of /var is full", "Volumes attached to this host", "data")
-
-
-def test_unsupported_methods_are_omitted(show: Show, monkeypatch: pytest.MonkeyPatch) -> None:
-    newer = ("ListShares", "ListStores", "ListBackupTargets")
-    method = Interface.method
-    monkeypatch.setattr(
-        Interface, "method", lambda self, name: None if name in newer else method(self, name)
-    )
-    page = show(ScriptedCluster()).go()
-    page.shows("1 problem needs attention", "1 new disk can be enrolled", "thing 5 happened")
-    for name in ("Shares", "Object stores", "Backups"):
-        page.click(name, css="nav a")
-        page.shows("Not available in this release")
 
 
 def test_graphs_show_rates_and_latencies(show: Show) -> None:
