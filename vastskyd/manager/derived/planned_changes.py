@@ -38,6 +38,8 @@ def _changes(before: ClusterState, after: Transaction) -> Iterator[str]:
             yield _deletion(old)
         elif old and new:
             yield from _of_snapshots(old, new)
+            sets = map(before.volumes.get, sorted(_leaving_sets(new) - _leaving_sets(old)))
+            yield from map(_deletion, filter(None, sets))
         elif new:
             yield f"create volume {new.name}"
     for job in map(JobId, after.changed_keys("jobs")):
@@ -53,6 +55,12 @@ def _deletion(volume: Volume) -> str:
     count = len(_snapshots(volume))
     snapshots = f" and its {count} snapshot{'s' * (count > 1)}" if count else ""
     return f"delete volume {volume.name}{snapshots}"
+
+
+def _leaving_sets(volume: Volume) -> set[VolumeId]:
+    """Returns the volumes that this object store will delete once they are empty."""
+    sets = volume.store.sets if volume.store else ()
+    return {each.volume for each in sets if each.draining or each.deleting}
 
 
 def _snapshots(volume: Volume) -> dict[int, str]:
