@@ -1,5 +1,6 @@
 """Defines `vastskyctl backup`, and its commands that create, list and restore backups."""
 
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import cache, partial, reduce
 from typing import Any
@@ -355,9 +356,49 @@ def delete(
         if not confirmed:
             for request in changes.values():
                 check_request(client, request)
-            plural = "s" * (len(changes) > 1)
-            click.confirm(f"Delete backup{plural} {', '.join(changes)} permanently?", abort=True)
+            followers = () if alone else _backups_of_followers(client, tuple(changes), target)
+            deleted = dict.fromkeys((*changes, *followers))
+            plural = "s" * (len(deleted) > 1)
+            click.confirm(f"Delete backup{plural} {', '.join(deleted)} permanently?", abort=True)
         start_jobs(client, changes, options, batch=batch)
+
+
+def _backups_of_followers(
+    client: Client, names: tuple[str, ...], target: str | None
+) -> Iterator[str]:
+    """Names the backups that are deleted with each VOLUME@TIME. Only their target knows them."""
+    listed = cache(partial(_ask_backups, client))
+    for name in names:
+        volume, _, time = name.partition("@")
+        found = listed(volume, target or _only_target(_targets_of(client, volume)))
+        mains = [each for each in found.backups if each.name.endswith(f"@{time}")]
+        if found.unreadable and not mains:
+            yield f"those of any followers of {volume}"
+        for main in mains:
+            yield from _of_same_instant(main, listed)
+
+
+def _of_same_instant(
+    main: views.VolumeBackup, listed: Callable[[str, str], views.VolumeBackupList]
+) -> Iterator[str]:
+    for follower in main.followers:
+        found = listed(follower, main.target)
+        instant = (main.volume_id, main.made_s)
+        names = [each.name for each in found.backups if (each.follows, each.made_s) == instant]
+        if found.unreadable and not names:  # the job needs no catalog, so it may still find it
+            names = [f"{follower}@{main.name.partition('@')[2]}"]
+        yield from names
+
+
+def _targets_of(client: Client, volume: str) -> list[str]:
+    """Returns the targets to which a volume of this name is backed up, if it still exists."""
+    with suppress(NotFoundError):
+        return [each.target for each in ask_volume(client, volume).backups]
+    return []
+
+
+def _only_target(used: list[str]) -> str:
+    return used[0] if len(used) == 1 else ""
 
 
 def _validated(client: Client, changes: Changes, target: str | None) -> Batch:
@@ -366,13 +407,11 @@ def _validated(client: Client, changes: Changes, target: str | None) -> Batch:
 
     def look_up(name: str) -> None:
         volume, at, time = name.partition("@")
-        used = []
-        with suppress(NotFoundError):
-            used = [each.target for each in ask_volume(client, volume).backups]
+        used = _targets_of(client, volume)
         retained = (each for known in ask_targets(client).targets for each in known.retained)
         if not time and (used or any(volume in (e.volume, e.volume_id) for e in retained)):
             return
-        found = listed(volume, target or (used[0] if len(used) == 1 else ""))
+        found = listed(volume, target or _only_target(used))
         if found.unreadable or any(each.name.endswith(at + time) for each in found.backups):
             return
         if not (time and changes[name].idempotency_key and _was_deleted(client, name)):
