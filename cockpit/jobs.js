@@ -65,7 +65,7 @@ export async function executeAll(requests, idempotencyKey, { title, success, onD
     }
     refresh();
     const finish = (jobs, isComplete, details) => {
-        const results = jobs.map(job => job.message).filter(Boolean);
+        const results = jobs.filter(job => job.message).map(job => requests.length > 1 ? withSubject(job) : job.message);
         const heading = isComplete ? success ?? format(_("$0 (done)"), title) : format(_("$0 (incomplete)"), title);
         if (isComplete || results.length > 0 || details.warnings?.length > 0)
             notifyResult(heading, { results, isRoutine: isComplete && jobs.every(job => ROUTINE_JOBS.includes(job.kind)), ...details });
@@ -85,6 +85,9 @@ export async function executeAll(requests, idempotencyKey, { title, success, onD
     }
     return failures;
 }
+
+/** Some results, such as that of a scrub, do not name their volume. */
+const withSubject = ({ about, message }) => message.split(/[\s,;:]+/).includes(about) ? message : `${about}: ${message}`;
 
 async function sendAll(requests, idempotencyKey) {
     const failures = [];
