@@ -1,7 +1,7 @@
 // Dialogs that create, schedule, verify, restore and delete backups.
 
 import * as api from "./api.js";
-import { followersOf, reload } from "./backup_listing.js";
+import { followersOf, latestComplete, reload } from "./backup_listing.js";
 import * as targetDialogs from "./backup_target_dialogs.js";
 import { ApiError, ROOT, objectPath } from "./dbus.js";
 import { openDialog } from "./dialog.js";
@@ -214,7 +214,7 @@ const uniqueName = backup => `${backup.volume_id}@${backup.name.split("@").at(-1
 
 /** Returns the values and fields that name the restored followers, and the FOLLOWER=NAME of each. */
 async function followerForm(backup) {
-    const followers = (await followersOf(backup)).map(each => each.volume);
+    const followers = (await followersOf(backup)).listed.map(each => each.volume);
     const key = follower => `follower-${follower}`;
     const usual = (follower, { name }) => name === backup.volume ? follower : `${name || "NEW"}-${follower}`;
     const newName = (follower, values) => values[key(follower)] || usual(follower, values);
@@ -255,7 +255,9 @@ export async function restore(backup) {
     });
 }
 
-export async function createStandby(backup) {
+/** `backups` are those of one volume, newest first. */
+export async function createStandby(backups) {
+    const backup = await latestComplete(backups);
     const followers = await followerForm(backup);
     openDialog({
         title: format(_("Create a standby of volume $0"), backup.volume),
@@ -302,7 +304,8 @@ export const promote = volume => openDialog({
 });
 
 export async function remove(backup) {
-    const planned = [backup, ...await followersOf(backup)].map(each => format(_("Delete backup $0"), each.name));
+    const { listed, unlisted } = await followersOf(backup);
+    const planned = [backup.name, ...listed.map(each => each.name), ...unlisted].map(each => format(_("Delete backup $0"), each));
     const request = () => ({
         object: ROOT, member: "DeleteBackup", signature: "s", values: [uniqueName(backup)], options: { target: backup.target },
     });

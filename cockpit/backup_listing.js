@@ -7,6 +7,7 @@ import { redraw } from "./store.js";
 
 const BACKUPS_PER_STEP = 500;
 const MAX_PAGES = 1000;
+const MAX_INCOMPLETE = 20; // each may cost a request to the target
 
 /** `next` is set if there are more backups than were read. */
 export const listing = { target: "", volume: "", backups: [], unreadable: [], next: "", busy: false, error: null };
@@ -45,25 +46,42 @@ export function readMore() {
 }
 
 /** Returns the followers' backups of the same instant, which are restored and deleted with this one.
- * A dry run cannot name them, because only the target has them. */
+ * A dry run cannot name them, because only the target has them. `unlisted` has the names of further
+ * ones that may exist, since a damaged catalog hides backups from the list, but not from a job. */
 export async function followersOf(backup) {
-    const found = [];
+    const listed = [];
+    const unlisted = [];
     for (const id of backup.followers ?? []) {
         const belongs = each => each.volume_id === id && each.follows === backup.volume_id && each.made === backup.made;
-        found.push(listing.backups.find(belongs) ?? await search(backup.target, id, belongs));
+        const known = listing.backups.find(belongs);
+        const { found, isDamaged } = known ? { found: known } : await search(backup.target, id, belongs);
+        if (found)
+            listed.push(found);
+        else if (isDamaged)
+            unlisted.push(`${id}@${backup.name.split("@").at(-1)}`);
     }
-    return found.filter(Boolean);
+    return { listed, unlisted };
+}
+
+/** Returns the backup that a restore without a time takes: the newest whose group is complete. */
+export async function latestComplete(newestFirst) {
+    for (const backup of newestFirst.slice(0, MAX_INCOMPLETE)) {
+        const { listed, unlisted } = await followersOf(backup);
+        if (listed.length + unlisted.length === (backup.followers?.length ?? 0))
+            return backup;
+    }
+    return newestFirst[0];
 }
 
 async function search(target, volume, isWanted) {
     let after = "";
+    let isDamaged = false;
     for (let count = 0; count < MAX_PAGES; count++) {
-        const { backups, unreadable: [problem], next } = await api.backups({ target, volume, after })
+        const { backups, unreadable, next } = await api.backups({ target, volume, after })
             .catch(error => error.code === "NotFound" ? { backups: [], unreadable: [] } : Promise.reject(error));
-        if (problem)
-            throw new ApiError("Failed", problem.message, problem.hint);
+        isDamaged ||= unreadable.length > 0;
         if (backups.some(isWanted) || !next)
-            return backups.find(isWanted);
+            return { found: backups.find(isWanted), isDamaged };
         after = next;
     }
     throw new ApiError("Failed", cockpit.gettext("The backups could not be read"));

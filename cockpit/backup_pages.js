@@ -190,7 +190,7 @@ function volumeCard(backups) {
     const [{ volume: name, volume_id: id, target }] = backups;
     const title = format(_("Backups of volume $0"), name);
     const actions = [
-        rowButton(_("Create standby"), name, withErrorReport(() => dialogs.createStandby(backups[0]))),
+        rowButton(_("Create standby"), name, withErrorReport(() => dialogs.createStandby(backups))),
         rowButton(_("Verify"), name, () => dialogs.verify({ id, name }, target)),
     ];
     return card(title, { key: id, actions },

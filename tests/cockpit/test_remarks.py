@@ -9,8 +9,10 @@ from tests.cockpit.conftest import Show
 from tests.cockpit.flow_fixtures import MORE, create
 from vastskyd.dbus import interface_types
 from vastskyd.manager import service
+from vastskyd.manager.features.backups import listing
 from vastskyd.manager.rules.hosts import maintenance
 from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.backups import UnreadableVolume
 from vastskyd.model.cluster.policies import VolumePolicy
 from vastskyd.model.record import Record
 from vastskyd.simulator.live.host import SimulatedHost
@@ -87,6 +89,59 @@ def test_backup_dialogs_name_the_group(host: SimulatedHost, show: Show) -> None:
     page.texts(PLANNED, [f"Delete backup {name}", f"Delete backup {name.replace('db', 'wal')}"])
     page.click("Delete")
     page.find(".notification", "is deleted from nas, with its follower wal")
+
+
+def test_other_damage_on_the_target_prevents_no_restore(
+    host: SimulatedHost, show: Show, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    damage = UnreadableVolume(
+        target="nas", volume="x", volume_id="x", error_code="Damaged", message="bad", hint=""
+    )
+    group_with_snapshot(host)
+    ask(host, NAS, requests.CreateBackup(volume="db"))
+    monkeypatch.setattr(
+        listing,
+        "VolumeBackupList",
+        lambda **members: replace(views.VolumeBackupList(**members), unreadable=(damage,)),
+    )
+    db, wal = volume(host, "db"), volume(host, "wal")
+    name = db.backups[0].last_backup
+    page = show(host).go(f"backups/nas?volume={db.id}")
+    page.click(f"Restore: {name}")
+    page.fill("Name of the new volume", "new")
+    page.texts(PLANNED, ["Create volume new", "Create volume new-wal"])
+    page.click("Cancel")
+
+    ask(host, requests.DeleteBackup(backup=name.replace("db", "wal")))  # or it is only unlisted
+    page.click(f"Delete: {name}")
+    page.texts(PLANNED, [f"Delete backup {name}", f"Delete backup {name.replace('db', wal.id)}"])
+
+
+def test_a_standby_has_the_followers_of_the_latest_complete_time(
+    host: SimulatedHost, show: Show
+) -> None:
+    group_with_snapshot(host)
+    host.do(create("log"))
+    back_up = requests.CreateBackup(volume="db")
+    ask(host, NAS, back_up, requests.SetFollow(volume="log", main="db"), back_up)
+    ask(host, requests.DeleteBackup(backup=volume(host, "wal").backups[0].last_backup))
+    page = show(host).go("backups/nas")
+    page.click("Create standby: db")
+    page.fill("Name of the new volume", "new")
+    page.texts(PLANNED, ["Create volume new", "Create volume new-wal"])
+    page.click("Create")
+    page.find(".notification", "with its follower")
+
+
+def test_the_results_of_several_jobs_name_their_volumes(host: SimulatedHost, show: Show) -> None:
+    for name in ("left", "right"):
+        host.do(create(name, attached="host1"))
+    page = show(host).go("volumes")
+    page.click("Select all", css="input")
+    page.click("Scrub", css=".bulk button")
+    page.click("Scrub")
+    for name in ("left", "right"):
+        page.find(".notification", f"{name}: no difference")
 
 
 def test_warnings_appear_before_and_after_a_change(host: SimulatedHost, show: Show) -> None:
