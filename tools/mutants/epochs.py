@@ -257,7 +257,7 @@ MUTANTS = (
         "failover-nobody-asked",
         "no other host probes the head",
         "vastskyd/manager/probes.py",
-        ("if away and not self.is_probing(node):", "if away and self.is_probing(node):"),
+        ("and not self.is_probing(node):", "and self.is_probing(node):"),
         f"{_FAILOVER}::test_a_head_that_others_reach_keeps_its_volume",
     ),
     mutant(
