@@ -77,7 +77,7 @@ def serve(cluster: Cluster) -> LabShare:
     cluster.ctl(f"volume create lun 8M {HEADS} --attach {HEAD}", LIMIT_S)
     initiator = "--initiator iqn.2026-01.org.example:client"
     cluster.ctl(f"volume serve lun {initiator} --address 10.77.0.112/24", LIMIT_S)
-    return LabShare(cluster, "docs", f"{BOTH} --head {HEAD} {HEADS}")
+    return LabShare(cluster, "docs", f"{BOTH} --head {HEAD} --standby {STANDBY}")
 
 
 def add_follower(cluster: Cluster) -> None:
