@@ -7,7 +7,7 @@ import pytest
 from tests.contract.mirror_fixtures import BLOCK, OTHER, VOLUME, held, leg_name
 from tests.contract.world import World
 from vastskyd.model.device_names import LegName, MirrorName
-from vastskyd.model.errors import NotFoundError
+from vastskyd.model.errors import DeviceError, NotFoundError
 from vastskyd.model.units import MD_DATA_OFFSET_BYTES, MIB
 from vastskyd.ports.devicemapper import MirrorStatus, MirrorTable
 
@@ -140,6 +140,15 @@ async def test_leg_that_cannot_be_rebuilt_is_dropped(world: World) -> None:
     await asyncio.wait_for(write, 10)
     assert [await legs.read(leg, MIB) for leg in (0, 1)] == [BLOCK] * 2
     assert (await legs.status()).filled == ""
+
+
+async def test_leg_whose_rebuild_was_interrupted_does_not_start_alone(world: World) -> None:
+    legs = await make_legs(world, 2)
+    await legs.mirror(0, new=True)
+    await legs.mirror(0, filled=1)
+    await world.kernel.dm.remove_mirror(NAME)
+    with pytest.raises(DeviceError, match="was not completed"):
+        await legs.mirror(1)
 
 
 async def test_only_dirty_regions_are_copied(world: World) -> None:

@@ -217,7 +217,7 @@ class AddMember(DeviceAction, frozen=True):
     """Adds a leg to the array.
 
     It gets a full resync unless it was a member of this array before, and the array has a bitmap.
-    `cached`: it may have lost writes that it had acknowledged.
+    `cached`: it may have lost writes that it had acknowledged. `source`: the only in-sync leg.
     """
 
     array: str
@@ -226,10 +226,14 @@ class AddMember(DeviceAction, frozen=True):
     volume: VolumeId
     number: int
     cached: bool = False
+    source: str = ""
 
     async def run(self, kernel: Kernel) -> None:
         uuid = array_uuid(self.volume, self.number)
         fresh = not await former_members(kernel, uuid, (self.leg,))
+        if self.source and not fresh:
+            # md marks the leg as incomplete at once, even if the idle source has died unnoticed.
+            await kernel.md.superblock(self.source)
         if self.cached and not fresh:
             fresh = not await kernel.md.adopt_bitmap(self.array, self.leg)
         await kernel.md.add(self.array, self.leg, fresh=fresh)

@@ -18,6 +18,7 @@ from vastskyd.kernel.devicemapper import active_table, ioctl, tables
 from vastskyd.kernel.devicemapper.ioctl import Command, Flag, Target
 from vastskyd.kernel.devicemapper.tables import MirrorLegs
 from vastskyd.model.device_names import MirrorName
+from vastskyd.model.errors import DeviceError
 from vastskyd.model.units import MIB
 from vastskyd.ports.devicemapper import MirrorStatus, MirrorTable
 
@@ -36,6 +37,10 @@ class Mark(msgspec.Struct, frozen=True):
 
     number: int = 0
     logged: bool = False
+
+
+FILLING = Mark(0, logged=True)
+"""The mark of a leg whose rebuild has begun. A complete leg with a log has a higher number."""
 
 
 def ensure_copies(name: MirrorName, table: MirrorTable) -> None:
@@ -132,6 +137,8 @@ def _shown(dm_name: str) -> tuple[Target, ...]:
 def _start(name: MirrorName, table: MirrorTable) -> None:
     """Creates the copies device. The log is trusted only if it was kept for exactly these legs."""
     marks = [_read_mark(leg) for leg in table.legs]
+    if all(mark == FILLING for mark in marks):
+        raise DeviceError(f"{name.dm_name()}: the rebuild of its only leg was not completed")
     logged = marks[table.legs.index(table.log)]
     known = logged.logged and all(mark.number == logged.number for mark in marks)
     if len(marks) > 1 and not table.writable:
@@ -181,6 +188,9 @@ def set_up_mirror(name: MirrorName, table: MirrorTable) -> None:
     source = sysfs.device_number(f"/dev/dm-{copies.minor}")
     if table.filled:
         filled = sysfs.device_number(table.filled)
+        if _filled(name) != filled:
+            _read_mark(table.log)  # an idle source may have died unnoticed
+            _write_mark(table.filled, FILLING)
         targets = tables.filling(source, filled, table.size_bytes)
     else:
         targets = tables.linear(((source, 0, table.size_bytes),))

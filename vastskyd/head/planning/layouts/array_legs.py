@@ -212,8 +212,14 @@ def is_complete(draft: Draft, segment: ObservedSegment) -> bool:
 
 
 def legs_to_rebuild(draft: Draft, segment: ObservedSegment, array: MdArray) -> list[ObservedLeg]:
-    """Returns the legs outside the in-sync set that can be added to the array now."""
+    """Returns the legs outside the in-sync set that can be added to the array now.
+
+    Adding a stale leg marks it as incomplete. Without a source, it may be the last usable one.
+    """
     spec, observed = draft.spec, draft.observed
+    statuses = segment.statuses.values()
+    if not any(each.condition is LegCondition.ACTIVE and not each.away for each in statuses):
+        return []
     return [
         seen
         for leg in segment.spec.legs

@@ -209,9 +209,11 @@ def is_quiet(array: MdArray, observed: ObservedDevices) -> bool:
     )
 
 
-def add_member(segment: ObservedSegment, array: MdArray, leg: ObservedLeg) -> AddMember:
+def add_member(
+    segment: ObservedSegment, array: MdArray, leg: ObservedLeg, source: str = ""
+) -> AddMember:
     number = array_number(segment.spec.index, segment.spec.parity)
     name = leg.name
     return AddMember(
-        array.device, leg.device, name.extent, name.volume, number, segment.spec.cached
+        array.device, leg.device, name.extent, name.volume, number, segment.spec.cached, source
     )

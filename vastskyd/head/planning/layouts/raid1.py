@@ -79,7 +79,9 @@ def _add_legs(draft: Draft, segment: ObservedSegment, array: MdArray) -> None:
         waiting = []  # md would start over, and Linux 6.12 fails to log a block a second time
     members, most = len(array.members), max(spec.copies_of(segment.spec), len(segment.spec.legs))
     if waiting and members < min(array.raid_devices, most):
-        draft.actions.append(add_member(segment, array, waiting[0]))
+        sources = [observed.legs[extent].device for extent in segment.active()]
+        only = sources[0] if len(sources) == 1 else ""
+        draft.actions.append(add_member(segment, array, waiting[0], only))
     elif waiting and members < most and is_quiet(array, observed):
         draft.actions.append(ResizeArray(array.device, members + 1))
     elif array.raid_devices > most >= members and is_quiet(array, observed):

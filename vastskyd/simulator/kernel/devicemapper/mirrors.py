@@ -24,6 +24,9 @@ class Mark:
     logged: bool = False
 
 
+FILLING = Mark(0, logged=True)
+
+
 class FakeMirrorDm(FakeDm):
     async def ensure_mirror(self, name: MirrorName, table: MirrorTable) -> None:
         async with self._door.step("dm.ensure_mirror"):
@@ -90,6 +93,8 @@ class FakeMirrorDm(FakeDm):
 
     async def _start(self, name: MirrorName, table: MirrorTable) -> None:
         marks = [await self._read_mark(leg) for leg in table.legs]
+        if all(mark == FILLING for mark in marks):
+            raise DeviceError(f"{name.dm_name()}: the rebuild of its only leg was not completed")
         logged = marks[table.legs.index(table.log)]
         known = logged.logged and all(mark.number == logged.number for mark in marks)
         if len(marks) > 1 and not table.writable:
@@ -126,6 +131,9 @@ class FakeMirrorDm(FakeDm):
         if table.filled:
             legs.append(MirrorLeg(self._kernel.find(table.filled), DATA_GRAIN))
         if before is None or before.legs != tuple(legs):
+            if table.filled:
+                await self._read_mark(table.log)
+                await self._write_mark(table.filled, FILLING)
             grains = table.size_bytes // GRAIN_BYTES
             mirror = FakeMirror(self._kernel, tuple(legs), grains, "sync")
             await self._replace_table(name.dm_name(), name.dm_uuid(), mirror)
