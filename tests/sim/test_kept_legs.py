@@ -4,7 +4,8 @@ import asyncio
 
 import pytest
 
-from tests.sim.cluster import APART, SimCluster, data_grain
+from tests.sim.cluster import APART, REBUILD_DELAY_S, SimCluster, data_grain
+from tests.sim.fixtures.disks import says
 from tests.sim.fixtures.recovery import lose, recover
 from tests.sim.fixtures.replicas import GRAINS, Replica, apart, replaced, replicas
 from tests.sim.parity import fill
@@ -93,9 +94,10 @@ async def test_a_host_returns_late_after_the_last_leg_has_died(cluster: SimClust
     assert await cluster.checker.write("h1", "v", 0)
     await cluster.detach()
     cluster.world.power_cut(last.disk.node)
-    await replaced(cluster, old)
+    await asyncio.sleep(2 * REBUILD_DELAY_S)
     cluster.power_on(old.disk.node)
-    await assert_kept(cluster, old)
+    await cluster.until("it can be used", 60, lambda: says(cluster, "continue with the older"))
+    assert old.is_intact()
     await cluster.delete()
     await assert_freed(cluster, old)
 

@@ -113,19 +113,6 @@ async def test_later_of_two_images_is_accepted(site: Machines, hosts: str) -> No
     assert await site.get() == {NEW}
 
 
-@long
-@machines(3)
-async def test_advice_names_a_stale_leg_that_may_be_newer(site: Machines) -> None:
-    await site.fill()
-    image = DiskImage(site, "n2")
-    await site.overwrite()
-    site.world.power_cut("n1")
-    await site.put(NEW)
-    await site.revert(["n2"], image)
-    site.boot("n1")
-    await site.shows("stale leg on n1:.* may be newer")
-
-
 @machines(2)
 async def test_reused_space_neither_fails_the_disk_nor_shows_old_data(site: Machines) -> None:
     await site.fill(head="n1")

@@ -59,8 +59,8 @@ MUTANTS = (
     mutant(
         "age-images-are-not-ranked",
         "an earlier image overwrites a later one",
-        "vastskyd/manager/state/lost_legs.py",
-        ("-status.reverted_to, ", ""),
+        "vastskyd/manager/state/older_legs.py",
+        ('key=attrgetter("age"), reverse=True', 'key=attrgetter("age")'),
         f"{_DISKS}::test_later_of_two_images_is_accepted",
     ),
     mutant(

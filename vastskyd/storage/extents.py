@@ -144,6 +144,7 @@ def outdated_status(spec: ExtentSpec, disk: EnrolledDisk) -> ExtentStatus:
         outdated=True,
         was_complete=bool(ready and ready.initialised and ready.leg_state is LegState.IN_SYNC),
         reverted_to=disk.description.reverted_to,
+        reverted_revision=record.set_revision if record else 0,
     )
 
 

@@ -21,7 +21,12 @@ from vastskyd.manager.state.absences import with_absences
 from vastskyd.manager.state.alignment import copy_obstacle
 from vastskyd.manager.state.clones import check_copied
 from vastskyd.manager.state.context import PlanningContext, placement_policy
-from vastskyd.manager.state.kept_legs import check_single_copy, has_lost_data, kept_extents
+from vastskyd.manager.state.kept_legs import (
+    check_single_copy,
+    has_lost_data,
+    kept_extents,
+    last_resort_error,
+)
 from vastskyd.manager.state.pools import check_pool_created, is_growing
 from vastskyd.manager.state.space.geometry import check_options, full_copies, legs_for
 from vastskyd.manager.state.space.leg_placement import host_shortage
@@ -262,6 +267,8 @@ def discard_kept_legs(context: PlanningContext, request: DiscardKeptLegs) -> Non
     _remove_abandoned_legs(context, volume)
     if kept := kept_extents(context.records, volume.id):
         for extent in kept:
+            if error := last_resort_error(context, volume, extent):
+                raise error
             context.release_extent(extent.id)
         when = (
             "although it has lost blocks" if volume.lost_ranges else "before the rebuild has ended"

@@ -33,12 +33,13 @@ from vastskyd.manager.rules.pools.thin_pools import new_pool
 from vastskyd.manager.rules.readiness import withheld_hint
 from vastskyd.manager.state.context import NotYetError, PlanningContext, placement_policy
 from vastskyd.manager.state.groups.combinations import check_no_followers
-from vastskyd.manager.state.groups.heads import awaited_follower
+from vastskyd.manager.state.groups.heads import awaited_follower, led_followers
 from vastskyd.manager.state.groups.members import followers_of
 from vastskyd.manager.state.leg_status import lacks_legs
-from vastskyd.manager.state.lost_legs import lacks_data, last_resort_legs, waiting_advice
+from vastskyd.manager.state.lost_legs import lacks_data, lost_data_hint, needs_force, waiting_advice
 from vastskyd.manager.state.new_ids import new_volume_id
 from vastskyd.manager.state.node_status import unreachable_hint
+from vastskyd.manager.state.older_legs import describe_older_legs, last_resort_legs, older_legs_step
 from vastskyd.manager.state.services import how_to_detach
 from vastskyd.manager.state.space.capacity import VOLUME_MIN_BYTES, check_guest_size, rounded_size
 from vastskyd.manager.state.space.geometry import wanted_geometry
@@ -187,6 +188,17 @@ def attach_volume(context: PlanningContext, request: AttachVolume) -> Job:
     it, the volume moves to the requested one."""
     volume = with_first_use(context.records.volume(request.volume))
     head = context.records.node(request.head)
+    job = _attach(context, volume, head, request)
+    for each in led_followers(context.records, volume) if request.force else ():
+        on = each.user_attachment()
+        is_leaving = on is not None and on.state is AttachmentState.DETACHING
+        is_elsewhere = on is not None and on.head != head.id and context.node_status[on.head].online
+        if not (each.shared or is_leaving or is_elsewhere) and needs_force(context, each):
+            _attach(context, each, head, request)
+    return job
+
+
+def _attach(context: PlanningContext, volume: Volume, head: Node, request: AttachVolume) -> Job:
     check_created(volume)
     if request.also and not volume.shared:
         raise not_shared(volume)
@@ -267,6 +279,11 @@ def check_attachable(context: PlanningContext, head: Node, volume: Volume) -> No
 def _report_forced(context: PlanningContext, volume: Volume, head: NodeId) -> None:
     message = f"volume {volume.name}: attach on {head} was forced; the last writes may be lost"
     context.event(Severity.WARNING, "attach-forced", volume.id, message)
+    if legs := last_resort_legs(context, volume):
+        context.warn_always(
+            f"volume {volume.name} has no usable in-sync replica; unless one returns first, it"
+            f" continues with {describe_older_legs(volume, legs)}"
+        )
 
 
 def _ongoing_attach(
@@ -282,7 +299,12 @@ def _ongoing_attach(
     `attachment` is the stored one, which may be a repair on another head."""
     head = context.node_status[current.head]
     is_stuck = head.online and head.fresh and is_interrupted(context, volume)
-    if current.state is not AttachmentState.FENCING and last_resort_legs(context, volume):
+    if force and current.state is not AttachmentState.FENCING and older_legs_step(context, volume):
+        if waiting_advice(context, volume) or not last_resort_legs(context, volume):
+            raise UnreachableError(
+                f"volume {volume.name} has no usable in-sync replica",
+                hint=waiting_advice(context, volume) or lost_data_hint(context, volume),
+            )
         is_stuck = True
     is_attaching = current.state is AttachmentState.ATTACHING
     if force and (is_stuck or (is_attaching and lacks_legs(context, volume))):

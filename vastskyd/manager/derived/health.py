@@ -38,6 +38,7 @@ from vastskyd.manager.state.lost_legs import (
     absent_hosts_note,
     assembly_message,
     lost_legs_hint,
+    older_legs_advice,
     readmission_advice,
     reverted_disks_advice,
     stale_leg_advice,
@@ -87,6 +88,12 @@ _MOVE_STEPS = {
 
 def volume_health(context: PlanningContext, volume: Volume) -> tuple[Health, str]:
     """Returns the volume's health, and a sentence about what is wrong or unfinished."""
+    health, why = _volume_health(context, volume)
+    advice = older_legs_advice(context, volume) if health in CRITICAL else ""
+    return health, why if advice in why else f"{why}; {advice}"
+
+
+def _volume_health(context: PlanningContext, volume: Volume) -> tuple[Health, str]:
     attachment = volume.user_attachment()
     advice = reverted_disks_advice(context, volume) or unseen_disks_advice(context, volume)
     if advice := advice or lost_snapshot_advice(context, volume):

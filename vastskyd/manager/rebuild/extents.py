@@ -92,18 +92,33 @@ class ExtentRecords:
         if keep and not is_wiping(found):
             preparing = record.state is ExtentRecordState.PREPARING
             state = ExtentState.PREPARING if preparing else ExtentState.READY
-        self._transaction.put(
-            Extent(
-                id=record.id,
-                disk=found.disk,
-                offset_bytes=record.offset_bytes,
-                length_bytes=record.length_bytes,
-                volume=record.volume,
-                segment=record.segment,
-                state=state,
-                wipe_first=state is not ExtentState.READY,
-                kept_at=0 if keep else recovered_kept_at(self._transaction, record),
-            )
+        extent = Extent(
+            id=record.id,
+            disk=found.disk,
+            offset_bytes=record.offset_bytes,
+            length_bytes=record.length_bytes,
+            volume=record.volume,
+            segment=record.segment,
+            state=state,
+            wipe_first=state is not ExtentState.READY,
+            kept_at=0 if keep else recovered_kept_at(self._transaction, record),
+        )
+        self._transaction.put(self._with_age(extent, record))
+
+    def _with_age(self, extent: Extent, record: ExtentRecord) -> Extent:
+        """Takes the age of a stale leg from the old records, unless its disk knows later events."""
+        before = self._source.before
+        old, volume = before.extents.get(extent.id), before.volumes.get(extent.volume)
+        if old is None or volume is None or extent.segment not in range(len(volume.segments)):
+            return extent
+        if volume.segments[extent.segment].revision < record.set_revision:
+            return extent
+        return msgspec.structs.replace(
+            extent,
+            left_s=old.left_s,
+            left_revision=old.left_revision,
+            left_pool=old.left_pool,
+            partial=old.partial,
         )
 
     def release_unused(self) -> list[str]:

@@ -36,6 +36,8 @@ def omitted_records(found: InventoryIndex, forced: ForcedAttach) -> list[ExtentR
 
 def has_continued(forced: ForcedAttach, records: list[ExtentRecord], members: _Members) -> bool:
     """Returns whether any segment may have acknowledged writes that the fenced legs lack."""
+    if forced.went_back:
+        return any(each.initialised for each in records)
     segments = defaultdict(list)
     for each in records:
         segments[each.segment].append(each)

@@ -14,7 +14,7 @@ from vastskyd.manager.rules.attachment.followers import follow_main_volumes
 from vastskyd.manager.rules.attachment.hand_over import begin_hand_overs
 from vastskyd.manager.rules.attachment.move_state import FALSE_ALARMS_MAX, extended_delay_s
 from vastskyd.manager.rules.attachment.moves import fail_over, follow_moves
-from vastskyd.manager.rules.attachment.outdated_legs import accept_outdated_legs
+from vastskyd.manager.rules.attachment.older_legs import accept_older_legs
 from vastskyd.manager.rules.attachment.services import (
     record_file_systems,
     record_restarts,
@@ -204,7 +204,7 @@ _RULES: _Table = {
         fence_blocking_heads,
         follow_maintenance,
         follow_joint_shutdown,
-        accept_outdated_legs,
+        accept_older_legs,
         follow_attachments,
         follow_moves,
         follow_main_volumes,

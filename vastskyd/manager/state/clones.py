@@ -8,6 +8,7 @@ from vastskyd.manager.state.leg_status import (
     volume_status,
 )
 from vastskyd.manager.state.managers.former import old_manager_caution
+from vastskyd.manager.state.older_legs import older_legs_step
 from vastskyd.manager.state.space.pool_growth import snapshot_error
 from vastskyd.model.clone_sources import source_volume
 from vastskyd.model.cluster.jobs import CLONE_JOBS
@@ -86,7 +87,10 @@ def source_error(context: PlanningContext, clone: Volume) -> VastskyError | None
     prefix = f"its source {source.name} is unavailable"
     hint = f"`vastskyctl volume show {source.name}` shows the state of the source"
     if fault := _unreachable_part(context, source):
-        hint += f"; if that is permanently lost: `vastskyctl volume delete {clone.name}`"
+        if step := older_legs_step(context, source):
+            hint += f"; if that is permanently lost, {step}"
+        else:
+            hint += f"; if that is permanently lost: `vastskyctl volume delete {clone.name}`"
         return UnreachableError(f"{prefix}: {fault}", hint=hint)
     if is_pending(context, clone) and (error := snapshot_error(context, source)):
         message = f"its source {source.name} cannot get a snapshot: {error.message}"

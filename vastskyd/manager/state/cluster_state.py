@@ -356,7 +356,7 @@ def _check_change(old: Record, new: Record) -> None:
     match old, new:
         case Disk(), Disk():
             check_transition(f"disk {new.id}", old.state, new.state)
-        case Extent(), Extent():
+        case Extent(), Extent() if not old.kept_at:  # a forced attach can take a kept leg back
             check_transition(f"extent {new.id}", old.state, new.state)
         case Job(), Job():
             check_transition(f"job {new.id}", old.state, new.state)
@@ -368,9 +368,12 @@ def _check_volume(old: Volume, new: Volume) -> None:
     if old.attachment and new.attachment and old.epoch == new.epoch:
         check_transition(f"volume {new.name}", old.attachment.state, new.attachment.state)
     before = {leg.extent: leg.state for s in old.active_segments() for leg in s.legs}
+    on = new.attachment
+    is_forcing = on is not None and on.forced and on.state is AttachmentState.FENCING
     for segment in new.active_segments():
         for leg in segment.legs:
-            if leg.extent in before:
+            is_accepted = is_forcing and segment.in_sync() == (leg.extent,)
+            if leg.extent in before and not is_accepted:
                 check_transition(f"leg {leg.extent}", before[leg.extent], leg.state)
 
 

@@ -416,11 +416,29 @@ class PlanningContext(SpaceContext, frozen=True, kw_only=True):
         if (segment.legs, segment.initialised) != (before.legs, before.initialised):
             revision = max(segment.revision, before.revision + 1)
             segment = msgspec.structs.replace(segment, revision=revision)
-            left = (each for each in before.in_sync() if each not in segment.in_sync())
-            for extent in filter(None, map(self.records.extents.get, left)):
-                self.records.update(extent, left_s=self.wall_s)
+            self._record_leg_ages(volume, before, segment)
         segments = tuple(segment if s.index == segment.index else s for s in old)
         return self.records.update(volume, **{field: segments})
+
+    def _record_leg_ages(self, volume: Volume, before: Segment, after: Segment) -> None:
+        """Records which version the legs hold that stop or begin to receive every write."""
+        old, new = (set(s.in_state(LegState.IN_SYNC, LegState.JOINING)) for s in (before, after))
+        with_metadata = next((each.index for each in volume.segments if each.map_bytes), None)
+        pool = volume.pool if before.index == with_metadata else None
+        for extent in filter(None, map(self.records.extents.get, sorted(old ^ new))):
+            if extent.id in new:
+                self.records.update(extent, partial=False, left_pool=None)
+                continue
+            node = self.node_of(extent.id)
+            status = None if node is None else self.node_status.extent(node, extent.id)
+            is_reverted = status is not None and status.outdated
+            self.records.update(
+                extent,
+                left_s=0.0 if is_reverted else self.wall_s,
+                left_revision=0 if is_reverted else before.revision,
+                left_pool=None if is_reverted else pool,
+                partial=not before.initialised,
+            )
 
     def put_with_changed_data(self, volume: Volume) -> Volume:
         """Stores and returns a volume whose data may have changed without a write."""

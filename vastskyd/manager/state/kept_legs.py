@@ -12,6 +12,7 @@ from collections.abc import Iterable, Iterator
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.leg_status import extent_status, leg_statuses, reachable, volume_status
+from vastskyd.manager.state.older_legs import is_last_resort, older_legs_step
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.manager.state.waits import Lack, Obstacle
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState, Extent
@@ -143,7 +144,7 @@ def release_kept_legs(context: PlanningContext) -> None:
             is_needed = _lacks_legs(owner, extent.segment) or has_lost_data(
                 context, owner, extent.segment
             )
-            if is_wiped or not is_needed:
+            if is_wiped or not (is_needed or (owner and is_last_resort(context, owner, extent))):
                 context.release_extent(extent.id)
 
 
@@ -165,9 +166,24 @@ def last_copy_disks(context: PlanningContext, volume: Volume) -> list[Disk]:
     return [*filter(None, map(context.records.disks.get, sorted(disks)))]
 
 
+def last_resort_error(context: PlanningContext, volume: Volume, kept: Extent) -> BusyError | None:
+    """Returns why the kept leg must not be given up while no in-sync leg is reachable."""
+    step = older_legs_step(context, volume) if is_last_resort(context, volume, kept) else ""
+    if not step:
+        return None
+    return BusyError(
+        f"{disk_name(context.records.disks[kept.disk])} keeps a replaced leg of {volume.name},"
+        " which has no reachable in-sync leg",
+        hint=f"restore the missing hosts or disks; or, if they are permanently lost, {step}",
+    )
+
+
 def last_copy_error(context: PlanningContext, disk: Disk) -> BusyError | None:
     """Returns why the disk must be neither wiped nor forgotten, even if no leg is left on it."""
-    kept = kept_on(context.records, disk)
+    kept = list(kept_on(context.records, disk))
+    for volume, extent in kept:
+        if error := last_resort_error(context, volume, extent):
+            return error
     names = sorted({v.name for v, extent in kept if may_be_last_copy(context, v, extent)})
     if not names:
         return None

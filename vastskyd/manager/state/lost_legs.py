@@ -18,13 +18,13 @@ from vastskyd.manager.state.leg_status import (
 from vastskyd.manager.state.managers.former import old_manager_caution
 from vastskyd.manager.state.managers.pair import awaits_readmission
 from vastskyd.manager.state.node_status import volume_error
+from vastskyd.manager.state.older_legs import force_command, last_resort_legs, older_legs_step
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import (
     Attachment,
     AttachmentState,
-    LegState,
     Role,
     Segment,
     Volume,
@@ -62,64 +62,25 @@ def lacks_data(context: PlanningContext, volume: Volume) -> bool:
     return any(spare_legs(each, _reachable_legs(context, each)) < 0 for each in volume.segments)
 
 
-def _outdated_legs(context: PlanningContext, segment: Segment) -> list[ExtentId]:
-    """Returns the legs that hold a complete older version, the latest first."""
-    found = []
-    for extent in recovery_set(segment):
-        disk, status = context.records.disk_of(extent), extent_status(context, extent)
-        is_there = disk and disk.state in SERVING and context.node_status[disk.node].online
-        if is_there and status and status.was_complete:
-            found.append((-status.epoch, -status.reverted_to, extent))
-    return [extent for *_, extent in sorted(found)]
-
-
-def last_resort_legs(context: PlanningContext, volume: Volume) -> list[ExtentId]:
-    """Returns the outdated legs that a forced attach needs; none if even they do not suffice."""
-    needed = []
-    for segment in volume.segments:
-        if (lacking := -spare_legs(segment, _reachable_legs(context, segment))) > 0:
-            legs = _outdated_legs(context, segment)
-            if len(legs) < lacking:
-                return []
-            needed += legs if segment.parity else legs[:1]
-    return needed
-
-
 def reverted_disks_advice(context: PlanningContext, volume: Volume) -> str:
     """Says how to continue if the volume cannot do without a reverted disk; else empty."""
     if not context.records.indexes.reverted:
         return ""
-    on = volume.user_attachment()
-    head = on.head if on and context.node_status[on.head].online else "HEAD"
-    force = f"`vastskyctl volume attach {volume.name} {head} --force`"
     for segment in volume.segments:
         outdated = (each for each in recovery_set(segment) if is_outdated(context, each))
         disk = next(filter(None, map(context.records.disk_of, outdated)), None)
         if disk is None or not _lacks_quorum(context, segment) or _runs(context, volume, segment):
             continue
-        if last_resort_legs(context, volume):
-            first = _stale_leg_step(context, segment)
-            step = f"{first}accept the loss of all later writes: {force}"
-        elif lacks_data(context, volume):
-            step = f"give up the data: {deletion_command(context.records, volume)}"
+        if lacks_data(context, volume):
+            step = last_resort_step(context, volume)
         else:
+            force = force_command(context, volume)
             step = f"use its other legs, and accept the possible loss of the last writes: {force}"
         return (
             f"{disk_name(disk)} was reverted to older contents. Bring any other leg online; if"
             f" there is none, {step}"
         )
     return ""
-
-
-def _stale_leg_step(context: PlanningContext, segment: Segment) -> str:
-    """No attach uses a leg that has left the in-sync set, however old the image is."""
-    stale = () if segment.parity else segment.in_state(LegState.BEHIND, LegState.JOINING)
-    disk = next(filter(None, map(context.records.disk_of, stale)), None)
-    if disk is None:
-        return ""
-    return (
-        f"copy the stale leg on {disk_name(disk)}, which may be newer and will be wiped, and then "
-    )
 
 
 def _runs(context: PlanningContext, volume: Volume, segment: Segment) -> bool:
@@ -132,6 +93,13 @@ def _lacks_quorum(context: PlanningContext, segment: Segment) -> bool:
     legs = max(1, len(recovery_set(segment)))
     needed = recovery_quorum(legs, segment.parity, in_doubt=segment.in_doubt)
     return _reachable_legs(context, segment) < needed
+
+
+def needs_force(context: PlanningContext, volume: Volume) -> bool:
+    """Returns whether a leg that an ordinary attach may have to wait for is unusable."""
+    legs = (leg for segment in required_segments(volume) for leg in recovery_set(segment))
+    is_complete = all(reachable(context, leg) for leg in legs)
+    return not is_complete or bool(last_resort_legs(context, volume))
 
 
 def waiting_advice(context: PlanningContext, volume: Volume) -> str:
@@ -235,7 +203,7 @@ def _last_resort(context: PlanningContext, volume: Volume, on: Attachment) -> st
     if advice := reverted_disks_advice(context, volume):
         return advice
     if lacks_data(context, volume):
-        return deletion_hint(context.records, volume)
+        return lost_data_hint(context, volume)
     status = volume_status(context, volume)
     is_refused = status is not None and status.error_code == ConflictError.code
     if is_refused and (hint := _stale_legs_hint(context, volume, on)):
@@ -340,6 +308,9 @@ def stale_head_caution(context: PlanningContext, head: NodeId) -> str:
 def unseen_disks_advice(context: PlanningContext, volume: Volume) -> str:
     """Says why the volume needs disks that a database rebuild has missed; empty if it does not."""
     if was_not_found(context.records, volume) and volume_status(context, volume) is None:
+        if older_legs_step(context, volume):
+            hint = lost_data_hint(context, volume)
+            return f"its latest data is on disks that the recovery did not find; {hint}"
         return (
             "its data is on disks that the recovery did not find. Start their"
             f" hosts{old_manager_caution(context.records)}, or, if they are lost, run"
@@ -349,12 +320,10 @@ def unseen_disks_advice(context: PlanningContext, volume: Volume) -> str:
         return ""
     if has_returning_disk(context, volume):
         return "a disk that may have later writes has returned; wait until it is readmitted"
-    on = volume.user_attachment()
-    head = on.head if on and context.node_status[on.head].online else "HEAD"
     return (
         "disks that the recovery did not find may have later writes. Start their"
         f" hosts{old_manager_caution(context.records)}, or {_POWER_OFF} and accept the loss of"
-        f" those writes: `vastskyctl volume attach {volume.name} {head} --force`"
+        f" those writes: {force_command(context, volume)}"
     )
 
 
@@ -398,7 +367,7 @@ def _stale_legs_hint(context: PlanningContext, volume: Volume, on: Attachment) -
     if all(reachable(context, leg) for each in segments for leg in each.in_sync()):
         return ""
     if on.forced or not all(is_readable(context, each) for each in segments):
-        return deletion_hint(context.records, volume)
+        return lost_data_hint(context, volume)
     command = f"`vastskyctl volume attach {volume.name} {on.head} --force`"
     return f"{_restore_or(context.records)} accept the possible loss of the last writes: {command}"
 
@@ -412,8 +381,24 @@ def blocked_io_hint(context: PlanningContext, volume: Volume) -> str:
     return readmission_advice(context, volume) or waiting_advice(context, volume) or last_resort
 
 
-def deletion_hint(records: ClusterState, volume: Volume) -> str:
-    return f"{_restore_or(records)} give up the data: {deletion_command(records, volume)}"
+def lost_data_hint(context: PlanningContext, volume: Volume) -> str:
+    return f"{_restore_or(context.records)} {last_resort_step(context, volume)}"
+
+
+def last_resort_step(context: PlanningContext, volume: Volume) -> str:
+    """Says how to continue without the in-sync legs. It advises a deletion only if no complete
+    older version is left."""
+    return (
+        older_legs_step(context, volume)
+        or f"give up the data: {deletion_command(context.records, volume)}"
+    )
+
+
+def older_legs_advice(context: PlanningContext, volume: Volume) -> str:
+    """Returns the next step if only older legs are left, and no host is expected back."""
+    if not older_legs_step(context, volume) or waiting_advice(context, volume):
+        return ""
+    return reverted_disks_advice(context, volume) or lost_data_hint(context, volume)
 
 
 def deletion_command(records: ClusterState, volume: Volume) -> str:

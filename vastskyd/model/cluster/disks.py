@@ -3,6 +3,7 @@
 from enum import StrEnum
 
 from vastskyd.model.cluster.flushes import FlushProfile
+from vastskyd.model.cluster.pools import Pool
 from vastskyd.model.cluster.smart import SmartHistory
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.record import PointInTime, SparseRecord
@@ -110,7 +111,13 @@ class Extent(SparseRecord):
     """This and `repaired` are the counts in its head's last report."""
     repaired: int = 0
     left_s: PointInTime = 0.0
-    """When its leg last left the in-sync set; 0 if never or unknown."""
+    """When its leg last stopped receiving every write; 0 if never or unknown."""
+    left_revision: int = 0
+    """The last revision of its segment before that; 0 if never or unknown."""
+    left_pool: Pool | None = None
+    """The volume's pool at that time, if the leg has the thin metadata."""
+    partial: bool = False
+    """Its leg holds no consistent version, because it is being resynced or was never written."""
     accepted: int = 0
     """The number of its disk's reversion whose data a forced attach has accepted."""
 

@@ -33,6 +33,8 @@ class ForcedAttach(SparseRecord):
     """The history of the unfenced disks if a recovery has left them behind, else the epoch."""
     disks: tuple[DiskId, ...]
     """The unfenced disks that have not been examined yet."""
+    went_back: bool = False
+    """It has continued with older legs, so these disks have writes that the volume lacks."""
 
     @property
     def second_volume(self) -> VolumeId:

@@ -158,6 +158,8 @@ class ExtentStatus(SparseRecord):
     """With `outdated`: it was in sync at the time to which the disk has returned."""
     reverted_to: int = 0
     """With `outdated`: the disk's stamp at that time."""
+    reverted_revision: int = 0
+    """With `outdated`: the segment's revision at that time."""
 
 
 class StorageReportedState(SparseRecord):

@@ -44,15 +44,21 @@ def tainted_legs(volume: Volume, segment: Segment, omitted: Collection[ExtentId]
     return [*omitted, *(leg for leg in others if leg not in recovery_set(segment))]
 
 
-def note_unfenced(records: Transaction, volume: Volume, omitted: Collection[ExtentId]) -> None:
-    """Notes the disks of the omitted legs, if those of any segment are a write quorum."""
+def note_unfenced(
+    records: Transaction, volume: Volume, omitted: Collection[ExtentId], *, went_back: bool = False
+) -> None:
+    """Notes the disks of the omitted legs, if those of any segment are a write quorum, or if the
+    volume `went_back` to older legs."""
 
     def disks_of(legs: Collection[ExtentId]) -> set[DiskId]:
         return {records.extents[leg].disk for leg in legs if leg in records.extents}
 
     used = [leg for each in volume.segments for leg in recovery_set(each) if leg not in omitted]
-    disks = sorted(records.disks.keys() & disks_of(omitted) - disks_of(used))
-    if not (disks and any(_has_quorum(volume, each, omitted) for each in volume.segments)):
+    own = (e for e in forced_attaches(records) if (e.volume, e.epoch) == (volume.id, volume.epoch))
+    noted = {disk for each in own for disk in each.disks}
+    disks = sorted(records.disks.keys() & disks_of(omitted) - disks_of(used) - noted)
+    may_differ = went_back or any(_has_quorum(volume, each, omitted) for each in volume.segments)
+    if not (disks and may_differ):
         return
     cluster = records.the_cluster()
     unseen = (each for each in map(records.disks.__getitem__, disks) if _is_unseen(each))
@@ -63,6 +69,7 @@ def note_unfenced(records: Transaction, volume: Volume, omitted: Collection[Exte
         epoch=volume.epoch,
         history=max(earlier, default=volume.epoch),
         disks=tuple(disks),
+        went_back=went_back,
     )
     entries = [*cluster.forced_attaches, new]
     while sum(len(each.disks) for each in entries) > DISKS_MAX:

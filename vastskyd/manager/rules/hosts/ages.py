@@ -88,6 +88,8 @@ def record_generations(context: PlanningContext, disks: Iterable[Disk]) -> None:
         generation = _known_generation(context, disk)
         if disk.generation and ages.reversions(generation) > ages.reversions(disk.generation):
             context.records.update(disk, generation=generation, clean=())
+            for extent in context.records.extents_on(disk.id):
+                context.records.update(extent, left_s=0.0, left_revision=0, left_pool=None)
             message = (
                 f"{disk_name(disk)} has returned with older contents, as from a snapshot;"
                 " its legs are outdated"

@@ -23,10 +23,12 @@ from vastskyd.manager.state.kept_legs import (
 from vastskyd.manager.state.leg_status import leg_statuses
 from vastskyd.manager.state.lost_legs import (
     deletion_command,
-    deletion_hint,
+    lost_data_hint,
     lost_with,
+    older_legs_advice,
     readmission_advice,
 )
+from vastskyd.manager.state.older_legs import older_legs_step
 from vastskyd.manager.state.space.reserve import evacuation_shortage
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.manager.state.waits import Lack, Obstacle
@@ -69,7 +71,10 @@ def retire(context: PlanningContext, disk: Disk) -> Job:
         )
     if legs and disk.state not in SERVING:
         names = sorted({volume.name for volume, _, _ in legs})
-        blocked = filter(None, (readmission_advice(context, volume) for volume, _, _ in legs))
+        advice = (
+            readmission_advice(context, v) or older_legs_advice(context, v) for v, _, _ in legs
+        )
+        blocked = filter(None, advice)
         rebuild = (
             "they are rebuilt elsewhere if there is space (`vastskyctl status` reports a "
             "shortage), or else on a replacement that you enrol"
@@ -113,7 +118,7 @@ def check_lost_volumes(context: PlanningContext, disk: Disk, error: type[Vastsky
     if lost := lost_with(context.records, disk):
         raise error(
             f"{disk_name(disk)} may hold data of {join_names(lost)} that the recovery did not find",
-            hint=deletion_hint(context.records, context.records.volume(lost[0])),
+            hint=lost_data_hint(context, context.records.volume(lost[0])),
         )
 
 
@@ -166,6 +171,9 @@ def sole_data(context: PlanningContext, names: list[str]) -> str:
 
 def host_hint(context: PlanningContext, node: NodeId, volumes_only_on: list[str]) -> str:
     """Returns the hint for volumes that only an unreachable host holds."""
+    for name in volumes_only_on:
+        if step := older_legs_step(context, context.records.volume(name)):
+            return f"wait for {node}; or, if it is permanently lost, {step}"
     return (
         f"wait for {node}; or, if it is permanently lost, delete the volumes that were lost with "
         f"it: {deletion_command(context.records, context.records.volume(volumes_only_on[0]))}"

@@ -13,7 +13,7 @@ from itertools import islice
 from vastskyd.manager.rules.legs.bad_sectors import lost_advice
 from vastskyd.manager.rules.legs.copy_budget import CopyBudget, disks_of
 from vastskyd.manager.rules.legs.layout_changes import begin_moves, is_copied, new_legs_fit
-from vastskyd.manager.rules.legs.redundancy import add_leg, remove_leg
+from vastskyd.manager.rules.legs.redundancy import add_leg, may_be_needed, remove_leg
 from vastskyd.manager.state.absences import waiting_for_disks, waiting_for_nodes, wiping_note
 from vastskyd.manager.state.alignment import copy_obstacle
 from vastskyd.manager.state.caches import is_cached
@@ -296,6 +296,8 @@ def _remove_surplus_legs(context: PlanningContext, volume: Volume, index: int) -
         return
     for leg in segment.legs:
         if leg.state in (LegState.IN_SYNC, LegState.JOINING):
+            continue
+        if may_be_needed(context, volume, segment, leg):
             continue
         if leg.state is LegState.FAILED or worst_leg(context, [*in_sync, leg]) is leg:
             remove_leg(context, volume, segment.index, leg.extent)

@@ -22,6 +22,7 @@ from vastskyd.manager.state.leg_status import (
     needs_migration,
 )
 from vastskyd.manager.state.managers.pair import awaits_readmission
+from vastskyd.manager.state.older_legs import is_last_resort
 from vastskyd.manager.state.space.leg_placement import place_replacement
 from vastskyd.manager.state.space.placement import FreeSpace, PlacedExtent
 from vastskyd.manager.state.work_history import DROPOUTS_MAX
@@ -112,6 +113,7 @@ def _follow_volume(
                 if leg.is_new and changes.get(leg.extent) is LegState.IN_SYNC:
                     release_oldest(context, volume, segment)
         _track_rebuilds(context, volume, after, reported)
+        _mark_partial_legs(context, after, reported)
 
 
 def answering_legs(
@@ -209,6 +211,16 @@ def _track_rebuilds(
             and not _rebuild_jobs(context, volume, status.extent)
         ):
             _start_rebuild(context, volume, segment, status.extent)
+
+
+def _mark_partial_legs(context: PlanningContext, segment: Segment, reported: SegmentStatus) -> None:
+    """Records that a resync mixes new blocks with a stale leg's old ones. If this report is lost,
+    the leg's own metadata still keeps it from being assembled alone."""
+    for status in reported.legs:
+        if status.condition is LegCondition.RECOVERING:
+            extent = context.records.extents.get(status.extent)
+            if extent and extent.id in segment.in_state(LegState.BEHIND):
+                context.records.update(extent, partial=True)
 
 
 def _start_rebuild(
@@ -355,7 +367,7 @@ def is_lost(context: PlanningContext, volume: Volume, segment: Segment, leg: Leg
     """
     if segment.in_doubt:  # no leg is replaced before the head has assembled the array
         return False
-    if segment.parity is not None and may_be_needed(context, volume, segment, leg):
+    if may_be_needed(context, volume, segment, leg):
         return False
     if leg.state is LegState.FAILED:
         return True
@@ -375,10 +387,13 @@ def is_lost(context: PlanningContext, volume: Volume, segment: Segment, leg: Leg
 
 
 def may_be_needed(context: PlanningContext, volume: Volume, segment: Segment, leg: Leg) -> bool:
-    """Returns whether a leg with parity may hold data that the in-sync legs cannot restore. It may
+    """Returns whether a leg may hold data that the in-sync legs cannot restore. With parity, it may
     have been rebuilt completely just before another one was lost."""
     if leg.state is LegState.IN_SYNC or not segment.initialised:
         return False
+    if segment.parity is None:
+        extent = context.records.extents.get(leg.extent)
+        return extent is not None and is_last_resort(context, volume, extent)
     status = leg_statuses(context, volume).get(leg.extent)
     is_member = status is not None and status.condition in (LegCondition.ACTIVE, LegCondition.HELD)
     return is_member or not is_readable(context, segment)

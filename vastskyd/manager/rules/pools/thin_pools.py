@@ -41,6 +41,7 @@ from vastskyd.model.cluster.pools import (
     PoolStep,
     Snapshot,
     StepKind,
+    thin_clone_devices,
 )
 from vastskyd.model.cluster.records import AttachmentState, Volume
 from vastskyd.model.device_names import volume_device
@@ -81,6 +82,30 @@ def without_device(pool: Pool, device: int) -> Pool:
     left = tuple(each for each in pool.snapshots if each.device != device)
     pool = msgspec.structs.replace(pool, steps=steps, snapshots=left)
     return with_step(_not_pending(pool, device), StepKind.DELETE, device)
+
+
+def earlier_pool(pool: Pool, earlier: Pool) -> Pool:
+    """Returns the record of a pool whose thin metadata has gone back to the time of `earlier`. It
+    has the devices of that time, and the numbers of later steps are not used again."""
+    devices = {each.device for each in pool.clones}
+    attached = {each.device for each in pool.snapshots if each.attached}
+    result = msgspec.structs.replace(
+        earlier,
+        last=pool.last,
+        skipped=pool.last - earlier.last + earlier.skipped,
+        snapshots=tuple(
+            msgspec.structs.replace(each, attached=each.device in attached)
+            for each in earlier.snapshots
+        ),
+        clones=tuple(each for each in earlier.clones if each.device in devices),
+        thin_clones=tuple(each for each in earlier.thin_clones if each.device in devices),
+        group=(),
+    )
+    ended = {each.device for each in earlier.clones} - devices
+    thin = (each.device for each in earlier.thin_clones if each.device in ended)
+    for device in sorted(ended.union(*map(thin_clone_devices, thin))):
+        result = without_device(result, device)
+    return result
 
 
 def delete_snapshots(context: PlanningContext, doomed: list[tuple[Volume, Snapshot]]) -> None:

@@ -462,7 +462,8 @@ class AttachVolume(JobRequest):
     """The node to attach the volume to."""
     force: bool = False
     """Attach even if too few legs are available to guarantee that they hold every acknowledged
-    write. Recent writes may be lost."""
+    write. Recent writes may be lost. Without any in-sync leg, the newest complete leg is used, and
+    a warning gives its age. This also applies to the volume's followers."""
     also: bool = False
     """Attach a shared volume although other hosts use it. Their programs must coordinate their
     access: a file system such as ext4 is destroyed if it is mounted twice."""
