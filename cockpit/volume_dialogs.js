@@ -161,7 +161,7 @@ export async function attach(volume) {
             { name: "head", label: _("Host"), kind: "select", options: headOptions(heads) },
             volume.health !== "redundant" && {
                 name: "force", label: _("Force, even if too few legs are reachable"), kind: "checkbox",
-                help: _("The most recent writes may be lost."),
+                help: [_("The most recent writes may be lost."), volume.message && [" ", message(volume.message)]],
             },
         ],
         request: ({ head, force }) => volumeRequest(volume, "Attach", "s", [head], { force }),

@@ -107,6 +107,31 @@ def test_manual_failover_from_a_dead_host(host: SimulatedHost, show: Show) -> No
     page.shows("The cluster is healthy")
 
 
+@pytest.mark.long
+def test_forced_attach_names_the_age_of_the_older_replica(host: SimulatedHost, show: Show) -> None:
+    async def strand(cluster: LiveCluster) -> None:
+        await create("web", attached="host1")(cluster)
+        lost, stale = sorted(each.split(":")[0] for each in await disks_of(cluster, "web"))
+        cluster.world.power_cut(stale)
+        await cluster.world.hosts["host1"].write("web", 0, 1)
+        await cluster.run_job(requests.DetachVolume(volume="web"))
+        for media in list(cluster.world.hosts[lost].media):
+            cluster.world.hosts[lost].pull(media.serial)
+        await fast_forward(10)
+        cluster.power_on(stale)
+        await fast_forward(DEAD_S)
+
+    host.do(strand)
+    page = show(host).go("volumes/web")
+    page.shows("older replica", "lacks any writes since")
+    page.click("Attach")
+    page.find("dialog", "lacks any writes since")
+    page.field("Force, even if too few legs are reachable").click()
+    page.shows("vastskyctl volume attach web host1 --force")
+    page.click("Attach")
+    page.shows("Attached volume web to host1")
+
+
 @pytest.fixture
 def four_hosts() -> Iterator[SimulatedHost]:
     shape = THREE_HOSTS | {"host4": THREE_HOSTS["host3"]}
