@@ -340,6 +340,12 @@ class FillMirror(SetUpMirror, frozen=True):
     def leg(self) -> str:
         return self.table.filled
 
+    async def run(self, kernel: Kernel) -> None:
+        # An idle source may have died unnoticed. This read is a call of its own, so that nothing
+        # follows it after a timeout, when the leg's name may belong to another device.
+        await kernel.dm.newest_legs(self.table.legs)
+        await super().run(kernel)
+
 
 class FailMirrorIo(DeviceAction, frozen=True):
     """Makes all I/O of the mirror fail from now on, including held I/O."""

@@ -189,7 +189,6 @@ def set_up_mirror(name: MirrorName, table: MirrorTable) -> None:
     if table.filled:
         filled = sysfs.device_number(table.filled)
         if _filled(name) != filled:
-            _read_mark(table.log)  # an idle source may have died unnoticed
             _write_mark(table.filled, FILLING)
         targets = tables.filling(source, filled, table.size_bytes)
     else:

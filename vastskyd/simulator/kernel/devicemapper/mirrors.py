@@ -132,7 +132,6 @@ class FakeMirrorDm(FakeDm):
             legs.append(MirrorLeg(self._kernel.find(table.filled), DATA_GRAIN))
         if before is None or before.legs != tuple(legs):
             if table.filled:
-                await self._read_mark(table.log)
                 await self._write_mark(table.filled, FILLING)
             grains = table.size_bytes // GRAIN_BYTES
             mirror = FakeMirror(self._kernel, tuple(legs), grains, "sync")
