@@ -191,6 +191,35 @@ async def test_a_stale_leg_is_left_out(stack: Stack) -> None:
     assert await stack.world.read(stack.array, 0, 4096) == BLOCK
 
 
+async def test_only_a_leg_whose_resync_has_not_begun_starts_alone(stack: Stack) -> None:
+    await stack.create(2, 2)
+    md, disks = stack.world.kernel.md, stack.world.disks
+    await md.make_writable(stack.array)
+    await stack.world.write(stack.array, 0, BLOCK)
+    await md.fail(stack.array, stack.legs[1])
+    await md.remove(stack.array, stack.legs[1])
+    for offset_bytes in range(0, SIZE, MIB):
+        await stack.world.write(stack.array, offset_bytes, OTHER)
+    await md.stop(stack.array)
+    assert not await disks.is_partial_leg(stack.paths[1], 0)
+    await stack.assemble(1)
+    assert await stack.world.read(stack.array, 0, 4096) == BLOCK
+    await md.stop(stack.array)
+
+    await stack.assemble(0)
+    await md.make_writable(stack.array)
+    assert await md.superblock(stack.legs[0])  # as a head reads its source
+    await md.set_sync_rate(stack.array, 1_000, 100)
+    await md.add(stack.array, stack.legs[1], fresh=False)
+    async with asyncio.timeout(15):
+        while (array := await stack.shown()) is None or not array.sync_total_bytes:  # noqa: ASYNC110
+            await asyncio.sleep(0.1)
+    await md.stop(stack.array)
+    assert [await disks.is_partial_leg(path, 0) for path in stack.paths] == [False, True]
+    with pytest.raises(DeviceError):
+        await stack.assemble(1)
+
+
 async def test_failed_assembly_leaves_nothing_behind(stack: Stack) -> None:
     await stack.add_legs(2)
     with pytest.raises(DeviceError):

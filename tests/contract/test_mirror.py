@@ -147,8 +147,14 @@ async def test_leg_whose_rebuild_was_interrupted_does_not_start_alone(world: Wor
     await legs.mirror(0, new=True)
     await legs.mirror(0, filled=1)
     await world.kernel.dm.remove_mirror(NAME)
+    assert [await world.disks.is_partial_leg(disk, 0) for disk in legs.disks] == [False, True]
     with pytest.raises(DeviceError, match="was not completed"):
         await legs.mirror(1)
+    await legs.mirror(0)
+    await legs.mirror(0, filled=1)
+    await legs.until_equal()
+    await legs.mirror(0, 1)
+    assert not await world.disks.is_partial_leg(legs.disks[1], 0)
 
 
 async def test_only_dirty_regions_are_copied(world: World) -> None:

@@ -73,11 +73,11 @@ class Site(Machines):
         assert result.code, result.output
         return result.output
 
-    async def second_volume(self):
+    async def second_volume(self, options=""):
         """Attaches the volume that a returned disk has become, and returns what it reads."""
         await self.until("a second volume exists", 180, lambda: len(self.state().volumes) > 1)
         (other,) = (each.name for each in self.state().volumes.values() if each.split_from)
-        await self.ctl(f"volume attach {other} n2", HEAD)
+        await self.ctl(f"volume attach {other} n2 {options}", HEAD)
         return await self.get(other)
 
     def running(self):
@@ -414,27 +414,92 @@ async def test_volume_that_works_without_the_daemon_of_its_leg_is_left_alone(sit
     assert (site.state_of("v").epoch, await site.get()) == (epoch, {NEW})
 
 
+async def _interrupt_resync(site, host, source, monkeypatch, *, is_reported):
+    if not is_reported:
+        monkeypatch.setattr(
+            "vastskyd.manager.rules.legs.redundancy._mark_partial_legs", lambda *_: None
+        )
+    for block in range(8):
+        await site.world.hosts[HEAD].write("v", block, NEWEST)
+    site.boot(host)
+    await site.shows(f"rebuilding on {host}")
+    await site.fail_disk(source)
+    await site.run(HEAD, "volume failover v n2")
+
+
 @long
 @pytest.mark.parametrize("is_reported", [True, False])
 @pytest.mark.parametrize("layout", ["raid1", "mirror"])
 @pytest.mark.usefixtures("slow_copies")
 @hosts()
-async def test_partly_resynced_leg_is_never_served(site, layout, is_reported, monkeypatch):
-    if not is_reported:
-        monkeypatch.setattr(
-            "vastskyd.manager.rules.legs.redundancy._mark_partial_legs", lambda *_: None
-        )
+async def test_partly_resynced_leg_is_never_chosen(site, layout, is_reported, monkeypatch):
     await site.fill(f"--layout {layout}")
     await site.leave("n4")
-    for block in range(8):
-        await site.world.hosts[HEAD].write("v", block, NEW)
-    site.boot("n4")
-    await site.shows("rebuilding on n4")
-    await site.fail_disk("n5")
-    await site.run(HEAD, "volume failover v n2")
-    refusal = await site.refusal("volume attach v n2 --force")
-    assert ("older replica" in refusal) is not is_reported
+    await _interrupt_resync(site, "n4", "n5", monkeypatch, is_reported=is_reported)
+    await site.refusal("volume attach v n2 --force")
+    assert site.legs() == {"n4": LegState.BEHIND, "n5": LegState.IN_SYNC}
+    assert "older replica" not in await site.refusal("volume attach v n2 --force")
     assert not site.world.hosts["n2"].has_volume("v")
+
+
+@long
+@pytest.mark.parametrize("layout", ["raid1", "mirror"])
+@pytest.mark.usefixtures("slow_copies")
+@hosts(3)
+async def test_complete_leg_is_offered_after_an_unreported_resync(site, layout, monkeypatch):
+    await site.fill(f"--layout {layout} --copies 3")
+    await site.leave("n4")
+    await site.leave("n5")
+    await _interrupt_resync(site, "n5", "n6", monkeypatch, is_reported=False)
+    site.boot("n4")
+    await asyncio.sleep(40)
+    assert "continue with the older replica on n4:" in await site.refusal(
+        "volume attach v n2 --force"
+    )
+    assert "older replica on n4:" in await site.ctl("volume attach v n2 --force")
+    assert await site.get() == {OLD}
+
+
+@long
+@pytest.mark.parametrize("ending", ["return", "force"])
+@hosts()
+async def test_failed_forced_attach_does_not_go_back_later(site, ending):
+    await site.fill()
+    await site.ctl("volume set v --standby n2")
+    await site.leave("n4")
+    site.world.power_cut("n5")
+    await site.refusal("volume attach v n2 --force")
+    await site.refusal("volume failover v n2")
+    await site.refusal("volume attach v n2 --force")
+    site.boot("n4")
+    await asyncio.sleep(60)
+    assert site.legs() == {"n4": LegState.BEHIND, "n5": LegState.IN_SYNC}
+    if ending == "force":
+        assert "lacks any writes since" in await site.follow_advice()
+    else:
+        site.boot("n5")
+    await site.until("it is attached", 100, lambda: site.world.hosts["n2"].has_volume("v"))
+    assert await site.get() == {OLD if ending == "force" else NEW}
+
+
+@long
+@pytest.mark.parametrize("is_lost", [False, True])
+@hosts(3)
+async def test_newer_stale_leg_that_was_absent_returns_as_a_second_volume(site, is_lost):
+    await site.fill("--copies 3")
+    await site.leave("n4")
+    site.world.power_cut("n5")
+    await site.put(NEWEST)
+    await site.fail_disk("n6")
+    site.boot("n4")
+    await site.shows("first bring n5:")
+    if is_lost:
+        await site.ctl("node fail n5")
+    assert ("has a newer replica" in await site.follow_advice()) is not is_lost
+    assert await site.get() == {OLD}
+    site.boot("n5")
+    assert await site.second_volume("--force") == {NEW}
+    assert await site.get() == {OLD}
 
 
 @pytest.mark.default_cases("before")

@@ -87,6 +87,9 @@ class Disks(Protocol):
     async def read_member(self, path: str, offset_bytes: int) -> ArrayMember | None:
         """Reads md's superblock of the extent at this offset; None if it has no intact one."""
 
+    async def is_partial_leg(self, path: str, offset_bytes: int) -> bool:
+        """Returns whether md or a mirror has marked the extent at this offset as being resynced."""
+
     async def try_read(self, path: str, offset_bytes: int, length_bytes: int) -> bytes | None:
         """Reads whole sectors with direct I/O. Returns None after an I/O error."""
 

@@ -103,6 +103,7 @@ def extent_status(
     in_use: dict[ExtentId, int],
     *,
     is_mapped: bool,
+    partial: bool | None = None,
 ) -> ExtentStatus:
     """Returns the status of an extent on a disk. `in_use` is the result of `local_legs`."""
     if why := wiper.failed(spec.id):
@@ -122,6 +123,7 @@ def extent_status(
         done_bytes=0 if condition is ExtentCondition.READY else wiper.done_bytes(spec.id),
         message=why,
         rate_bytes=wiper.rate_bytes(spec.id),
+        partial=partial,
     )
 
 

@@ -23,6 +23,9 @@ class NoDisks:
     async def read_member(self, path: str, offset_bytes: int) -> ArrayMember | None:
         raise _none(path)
 
+    async def is_partial_leg(self, path: str, offset_bytes: int) -> bool:
+        raise _none(path)
+
     async def try_read(self, path: str, offset_bytes: int, length_bytes: int) -> bytes | None:
         raise _none(path)
 

@@ -59,6 +59,7 @@ from vastskyd.storage.extents import (
 )
 from vastskyd.storage.inventory import superblocks, with_storage
 from vastskyd.storage.latency_monitor import LatencyMonitor
+from vastskyd.storage.partial_legs import PartialLegs
 from vastskyd.storage.progress import measure_progress
 from vastskyd.storage.smart_monitor import SmartMonitor
 from vastskyd.storage.unused_exports import UnusedExports
@@ -132,6 +133,7 @@ class StorageRole:
         self.database = DatabaseAge(self._enrolled, self._ages)
         self._caches = WriteCaches(self._enrolled, disks)
         self.reads = ExtentReads(self._enrolled, disks, clock)
+        self._partial = PartialLegs(disks)
         self._swap_problem = ""
         # The disks that this pass leaves unchanged: they hang, or still have a stale export.
         self._blocked: set[DiskId] = set()
@@ -245,6 +247,7 @@ class StorageRole:
             with self._retried(f"metadata of disk {disk.path}"):
                 await self._enrolled.update(disk)
         after = await self._observe()
+        await self._inspect([each for each in desired.extents if each.inspect], after)
         self._last_report = self._report(desired, after)
         is_served = bool(after.exports or after.servers)
         self._is_clear = is_empty(desired) and not (is_served or self._retry)
@@ -487,6 +490,15 @@ class StorageRole:
             if record is not None and record.state is not ExtentRecordState.READY:
                 self._wiper.start(disk, spec, record)
 
+    async def _inspect(self, specs: list[ExtentSpec], observed: _Observed) -> None:
+        self._partial.keep(specs)
+        in_use = local_legs(observed.devices) if specs else {}
+        for spec in specs:
+            disk = self._enrolled.get(spec.disk)
+            if disk and self._is_fenced(spec) and spec.id not in in_use:
+                with self._retried(f"extent {spec.id}"):
+                    await self._partial.read(spec, disk.path)
+
     async def _map_extents(
         self,
         enrolled: EnrolledDisk,
@@ -574,4 +586,7 @@ class StorageRole:
         record = enrolled.record(spec.id)
         if record is None:
             return absent_status(spec, is_gone=spec.id not in mapped and not enrolled.unsure)
-        return extent_status(spec, record, export, self._wiper, in_use, is_mapped=spec.id in mapped)
+        is_mapped, partial = spec.id in mapped, self._partial.get(spec)
+        return extent_status(
+            spec, record, export, self._wiper, in_use, is_mapped=is_mapped, partial=partial
+        )

@@ -12,7 +12,7 @@ import msgspec
 
 from vastskyd.kernel import device_users, direct_io, idle_zeroing, subprocesses, sysfs
 from vastskyd.kernel.call_client import Calls
-from vastskyd.kernel.devicemapper import rewrites
+from vastskyd.kernel.devicemapper import mirrors, rewrites
 from vastskyd.kernel.md import stored_log, superblock
 from vastskyd.model.device_names import ISCSI_VENDOR, MASK_FILE, NQN_PREFIX
 from vastskyd.model.errors import ConflictError, DeviceError, VastskyError
@@ -110,6 +110,11 @@ class LinuxDisks:
         if found is None or not superblock.is_intact(block):
             return None
         return ArrayMember(number=found.number, working=tuple(sorted(found.places)))
+
+    async def is_partial_leg(self, path: str, offset_bytes: int) -> bool:
+        act = partial(_is_partial_leg, path, offset_bytes)
+        what = f"read the marks of a leg on {path}"
+        return await self._calls.call(act, _SUPERBLOCK_TIMEOUT_S, what, exclusive_key=what)
 
     async def try_read(self, path: str, offset_bytes: int, length_bytes: int) -> bytes | None:
         act = partial(direct_io.try_read, path, offset_bytes, length_bytes)
@@ -381,6 +386,11 @@ def _is_leg(device: Path) -> bool:
     """Returns whether the device is a volume's leg, imported from another host."""
     subsystem = sysfs.attribute(device / "subsysnqn") or ""
     return subsystem.startswith(NQN_PREFIX) or sysfs.attribute(device / "vendor") == ISCSI_VENDOR
+
+
+def _is_partial_leg(path: str, offset_bytes: int) -> bool:
+    block = direct_io.read(path, offset_bytes + superblock.OFFSET_BYTES, superblock.READ_BYTES)
+    return superblock.is_partial(block) or mirrors.is_filling(path, offset_bytes)
 
 
 def _read_at_slots(path: str, length_bytes: int, *, settled: bool = False) -> tuple[bytes, ...]:

@@ -82,6 +82,11 @@ def newest(legs: tuple[str, ...]) -> tuple[str, ...]:
     return tuple(leg for leg, number in zip(legs, numbers, strict=True) if number == max(numbers))
 
 
+def is_filling(disk: str, offset_bytes: int) -> bool:
+    """Returns whether the rebuild of the leg at this offset has begun, but not ended."""
+    return _read_mark(disk, offset_bytes) == FILLING
+
+
 def fail(name: MirrorName) -> None:
     """Fails all I/O. The copies device fails first, or the mirror would wait for its held I/O."""
     names = [name.copies_dm_name()]
@@ -206,8 +211,8 @@ def _raise_marks(table: MirrorTable, *, logged: bool) -> None:
         _write_mark(leg, Mark(number, logged=logged and leg == table.log))
 
 
-def _read_mark(leg: str) -> Mark:
-    block = direct_io.read(leg, MARK_OFFSET_BYTES, direct_io.BLOCK_BYTES)
+def _read_mark(leg: str, offset_bytes: int = 0) -> Mark:
+    block = direct_io.read(leg, offset_bytes + MARK_OFFSET_BYTES, direct_io.BLOCK_BYTES)
     magic, number, logged = _MARK.unpack_from(block)
     return Mark(number, logged) if magic == _MAGIC else Mark()
 

@@ -140,6 +140,15 @@ def parse(block: bytes) -> Superblock | None:
     )
 
 
+def is_partial(block: bytes) -> bool:
+    """Returns whether the superblock is that of a spare, or of a leg that is being rebuilt."""
+    found = details(block)
+    if found is None:
+        return False
+    _, _, features = _HEAD.unpack_from(block)
+    return bool(features & _FEATURE_RECOVERY_OFFSET) or found.number not in found.places
+
+
 def details(block: bytes) -> Details | None:
     if len(block) < _ROLES_AT:
         return None

@@ -31,7 +31,7 @@ from vastskyd.manager.rules.attachment.uses import end_attach_jobs
 from vastskyd.manager.rules.legs.scrub import begin_scrub
 from vastskyd.manager.rules.pools.thin_pools import new_pool
 from vastskyd.manager.rules.readiness import withheld_hint
-from vastskyd.manager.state.context import NotYetError, PlanningContext, placement_policy
+from vastskyd.manager.state.context import NotYetError, PlanningContext, disk_name, placement_policy
 from vastskyd.manager.state.groups.combinations import check_no_followers
 from vastskyd.manager.state.groups.heads import awaited_follower, led_followers
 from vastskyd.manager.state.groups.members import followers_of
@@ -39,7 +39,12 @@ from vastskyd.manager.state.leg_status import lacks_legs
 from vastskyd.manager.state.lost_legs import lacks_data, lost_data_hint, needs_force, waiting_advice
 from vastskyd.manager.state.new_ids import new_volume_id
 from vastskyd.manager.state.node_status import unreachable_hint
-from vastskyd.manager.state.older_legs import describe_older_legs, last_resort_legs, older_legs_step
+from vastskyd.manager.state.older_legs import (
+    describe_older_legs,
+    last_resort_legs,
+    newer_absent_legs,
+    older_legs_step,
+)
 from vastskyd.manager.state.services import how_to_detach
 from vastskyd.manager.state.space.capacity import VOLUME_MIN_BYTES, check_guest_size, rounded_size
 from vastskyd.manager.state.space.geometry import wanted_geometry
@@ -279,11 +284,14 @@ def check_attachable(context: PlanningContext, head: Node, volume: Volume) -> No
 def _report_forced(context: PlanningContext, volume: Volume, head: NodeId) -> None:
     message = f"volume {volume.name}: attach on {head} was forced; the last writes may be lost"
     context.event(Severity.WARNING, "attach-forced", volume.id, message)
-    if legs := last_resort_legs(context, volume):
+    legs = last_resort_legs(context, volume)
+    if legs:
         context.warn_always(
             f"volume {volume.name} has no usable in-sync replica; unless one returns first, it"
             f" continues with {describe_older_legs(volume, legs)}"
         )
+    if newer := next(newer_absent_legs(context, volume, legs), None):
+        context.warn_always(f"{disk_name(newer.disk)} has a newer replica, but is unavailable")
 
 
 def _ongoing_attach(
@@ -310,7 +318,7 @@ def _ongoing_attach(
     if force and (is_stuck or (is_attaching and lacks_legs(context, volume))):
         _report_forced(context, volume, current.head)
         return attach_on(context, volume, current.head, forced=True)
-    if current.state is AttachmentState.FENCING and force and not attachment.forced:
+    if current.state is AttachmentState.FENCING and force:
         _report_forced(context, volume, current.head)
         attachment = msgspec.structs.replace(attachment, forced=True)
         context.records.update(volume, attachment=attachment)

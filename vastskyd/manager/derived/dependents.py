@@ -258,4 +258,5 @@ def _of_volume(record: Record | None) -> object:
         None
         if on is None
         else (on.head, on.export_key, on.mending, on.state is AttachmentState.UNFENCED),
+        on is not None and on.is_forcing,
     )

@@ -76,6 +76,7 @@ def extent_spec(context: PlanningContext, disk: Disk, extent: Extent) -> ExtentS
     attachment = None if volume is None or released else volume.attachment
     in_pool = source_volume(extent.disk) is not None
     failed = leg is not None and leg.state is LegState.FAILED
+    is_stale = failed or (leg is not None and leg.state is LegState.BEHIND)
     to, transport = None, Transport.NBD if leg is None else leg.transport
     if attachment and attachment.state is not AttachmentState.UNFENCED and not failed:
         to = attachment.head
@@ -100,6 +101,7 @@ def extent_spec(context: PlanningContext, disk: Disk, extent: Extent) -> ExtentS
         sector_bytes=0 if volume is None else _target_sector_bytes(volume, transport),
         in_pool=in_pool,
         accepted=extent.accepted,
+        inspect=is_stale and attachment is not None and attachment.is_forcing,
         unwiped=_unwiped(extent, volume, segment, leg) if extent.wipe_first else (0, 0),
         recovery=_recovery_metadata(
             context,

@@ -368,8 +368,7 @@ def _check_volume(old: Volume, new: Volume) -> None:
     if old.attachment and new.attachment and old.epoch == new.epoch:
         check_transition(f"volume {new.name}", old.attachment.state, new.attachment.state)
     before = {leg.extent: leg.state for s in old.active_segments() for leg in s.legs}
-    on = new.attachment
-    is_forcing = on is not None and on.forced and on.state is AttachmentState.FENCING
+    is_forcing = new.attachment is not None and new.attachment.is_forcing
     for segment in new.active_segments():
         for leg in segment.legs:
             is_accepted = is_forcing and segment.in_sync() == (leg.extent,)

@@ -332,7 +332,13 @@ class SharedStatuses:
             extent = status.id if known is None else known.id
             is_plain = status.condition is ExtentCondition.READY and not status.message
             if is_plain and not status.done_bytes:
-                key = (status.epoch, status.set_revision, status.exported_to, status.transport)
+                key = (
+                    status.epoch,
+                    status.set_revision,
+                    status.exported_to,
+                    status.transport,
+                    status.partial,
+                )
                 shared = ready.get(key)
                 if shared is None:
                     shared = ready[key] = msgspec.structs.replace(status, id=ExtentId(""))

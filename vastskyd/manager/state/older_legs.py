@@ -141,12 +141,14 @@ def last_resort_legs(
 
 
 def newer_absent_legs(
-    context: PlanningContext, volume: Volume, legs: list[OlderLeg]
+    context: PlanningContext, volume: Volume, legs: list[OlderLeg], *, with_lost: bool = False
 ) -> Iterator[OlderLeg]:
-    """Yields the older legs that would be preferred to these if they were available."""
+    """Yields the older legs that would be preferred to these if they were available.
+    `with_lost` includes those on hosts that were declared lost."""
     for leg in legs:
         for each in older_legs(context, volume, volume.segments[leg.extent.segment]):
-            if each.age > leg.age and not each.is_available and _is_expected(context, each):
+            counts = with_lost or _is_expected(context, each)
+            if each.age > leg.age and not each.is_available and counts:
                 yield each
 
 

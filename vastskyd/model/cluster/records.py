@@ -335,6 +335,11 @@ class Attachment(SparseRecord):
         return not self.mending and self.then == self.head
 
     @property
+    def is_forcing(self) -> bool:
+        """Whether it is forced, and its legs are still to be chosen."""
+        return self.forced and self.state is AttachmentState.FENCING
+
+    @property
     def is_in_transit(self) -> bool:
         """Whether the volume has left a head, and has not run on any since."""
         return bool(self.due_s)

@@ -3,6 +3,7 @@
 Recording a release changes `RELEASE`, empties `NEW`, and deletes the other names with their uses.
 """
 
+from collections.abc import Container
 from typing import Final
 
 RELEASE: Final = "0.10.0"
@@ -22,6 +23,11 @@ JOIN_WITHOUT_LEVEL: Final = {"level": 0}
 
 STEPS_MARKER: Final = "owners.py"
 """It writes no level beside the steps of a served volume, but is the first to write this file."""
+
+
+def ignores_inspection(node: str, older: Container[str]) -> bool:
+    """Returns whether the node is one of its hosts, which never answer `ExtentSpec.inspect`."""
+    return node in older
 
 
 def has_other_digest(digest: str) -> bool:

@@ -127,6 +127,8 @@ class ExtentSpec(SparseRecord):
     """With `wipe_first`: the start and end, within the extent, of a range that needs no zeros."""
     accepted: int = 0
     """Use the extent although this reversion of its disk has left it outdated."""
+    inspect: bool = False
+    """Report `ExtentStatus.partial`, because a forced attach may choose this stale leg."""
 
 
 class ExportServerSpec(SparseRecord):

@@ -160,6 +160,8 @@ class ExtentStatus(SparseRecord):
     """With `outdated`: the disk's stamp at that time."""
     reverted_revision: int = 0
     """With `outdated`: the segment's revision at that time."""
+    partial: bool | None = None
+    """With `ExtentSpec.inspect`: whether its metadata shows an unfinished resync in this epoch."""
 
 
 class StorageReportedState(SparseRecord):

@@ -19,6 +19,7 @@ from vastskyd.simulator.kernel.blocks import (
     Op,
     grains,
 )
+from vastskyd.simulator.kernel.devicemapper.mirrors import FILLING, MARK_GRAIN
 from vastskyd.simulator.kernel.direct_io import DirectAccess
 from vastskyd.simulator.kernel.disks import DiskBlock, empty_slots, store_slot
 from vastskyd.simulator.loop import delay
@@ -150,6 +151,17 @@ class FakeDisks(DirectAccess):
             if not isinstance(found, LegSuper):
                 return None
             return ArrayMember(number=found.member, working=tuple(dict(found.roles)))
+
+    async def is_partial_leg(self, path: str, offset_bytes: int) -> bool:
+        async with self._door.step("disks.is_partial_leg"):
+            found = []
+            for grain in (0, MARK_GRAIN):
+                work = self._usable(path).submit(Bio(Op.READ_META, grains(offset_bytes) + grain))
+                found.append(await self._kernel.call("read of a mark", work, CALL_TIMEOUT_S))
+            own, mark = found
+            if isinstance(own, LegSuper):
+                return own.recovering or own.member not in dict(own.roles)
+            return mark == FILLING
 
     async def write_slot(self, path: str, slot: int, content: bytes) -> None:
         async with self._door.step("disks.write_slot"):

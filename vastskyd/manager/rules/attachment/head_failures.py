@@ -96,7 +96,8 @@ def _has_stalled(context: PlanningContext, volume: Volume, progress: object) -> 
 
 
 def _fencing_failure(context: PlanningContext, volume: Volume, on: Attachment) -> Failure | None:
-    if not _has_stalled(context, volume, on.state):
+    # Each forced attach gets the full time, because it may have to wait for older legs.
+    if not _has_stalled(context, volume, (on.state, on.forced and on.since_s)):
         return None
     if lacking := context.node_status[on.head].lacks_for(volume, Role.HEAD, repair=True):
         return Failure(unsupported(lacking, [on.head]), Vacancy.FAILED)

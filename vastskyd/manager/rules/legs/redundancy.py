@@ -215,7 +215,7 @@ def _track_rebuilds(
 
 def _mark_partial_legs(context: PlanningContext, segment: Segment, reported: SegmentStatus) -> None:
     """Records that a resync mixes new blocks with a stale leg's old ones. If this report is lost,
-    the leg's own metadata still keeps it from being assembled alone."""
+    the leg's own metadata still shows it (storage/partial_legs.py)."""
     for status in reported.legs:
         if status.condition is LegCondition.RECOVERING:
             extent = context.records.extents.get(status.extent)
