@@ -4,6 +4,7 @@ import asyncio
 import re
 
 import pytest
+from msgspec.structs import replace
 
 from tests.sim import runs
 from tests.sim.disaster.images import DiskImage
@@ -15,6 +16,7 @@ from vastskyd.model.cluster.records import LegState
 from vastskyd.model.times import shown_time
 from vastskyd.simulator.kernel.array import FakeArray
 from vastskyd.simulator.kernel.devicemapper.mirror import FakeMirror
+from vastskyd.storage.extents import outdated_status
 
 NEWEST = 3
 HEAD = "n3"
@@ -503,16 +505,21 @@ async def test_newer_stale_leg_that_was_absent_returns_as_a_second_volume(site, 
 
 
 @pytest.mark.default_cases("before")
-@pytest.mark.parametrize("image_time", ["before", "after"])
+@pytest.mark.parametrize("image_time", ["before", "after", "unreported"])
 @hosts()
-async def test_newer_of_a_reverted_and_a_stale_leg_is_used(site, image_time):
+async def test_newer_of_a_reverted_and_a_stale_leg_is_used(site, image_time, monkeypatch):
+    if image_time == "unreported":  # as by a host of the previous release
+        monkeypatch.setattr(
+            "vastskyd.storage.disk_ages.outdated_status",
+            lambda *each: replace(outdated_status(*each), reverted_revision=0),
+        )
     await site.fill()
     image = DiskImage(site, "n5")
     await site.overwrite()
     site.world.power_cut("n4")
     await site.put(NEWEST)
     await asyncio.sleep(20)
-    if image_time == "after":
+    if image_time != "before":
         image = DiskImage(site, "n5")
     await site.put(NEWEST + 1)
     await site.ctl("volume detach v")

@@ -15,6 +15,7 @@ from vastskyd.model.ages import reversions
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState, Extent
 from vastskyd.model.cluster.records import Leg, LegState, Segment, Volume
 from vastskyd.model.ids import ExtentId
+from vastskyd.model.protocol.previous_release import reverted_revision
 from vastskyd.model.state.quorum import recovery_candidates, recovery_set, spare_legs
 from vastskyd.model.state.reported_state import ExtentCondition, LegCondition, LegStatus
 from vastskyd.model.times import shown_time
@@ -85,7 +86,8 @@ def _older_leg(
         if not (status.was_complete and (is_in_set or segment.parity is None)):
             return None
         is_accepted = is_in_set and extent.accepted == reversions(disk.generation)
-        age = _Age(is_accepted, status.reverted_revision, False, (status.epoch, status.reverted_to))
+        revision = reverted_revision(status.reverted_revision, segment.revision)
+        age = _Age(is_accepted, revision, False, (status.epoch, status.reverted_to))
         return OlderLeg(extent, disk, age, 0.0, is_there)
     has_failed = status is not None and status.condition is not ExtentCondition.READY
     if segment.parity or is_in_set or extent.partial or (has_failed and is_there):

@@ -30,6 +30,11 @@ def ignores_inspection(node: str, older: Container[str]) -> bool:
     return node in older
 
 
+def reverted_revision(reported: int, current: int) -> int:
+    """Its hosts report no revision of a reverted leg, which it always prefers to a stale one."""
+    return reported or current
+
+
 def has_other_digest(digest: str) -> bool:
     """Returns whether its leader has stored this digest of a request, which cannot be compared."""
     return not digest.startswith("sha256:")
