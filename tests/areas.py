@@ -118,7 +118,7 @@ AREAS = {
     ),
     "platforms": Area("tools/lab/platforms/", "/test_debian_testing_ /test_arm64_"),
     "packages": Area("packaging/ pyproject.toml vastskyd/install/", "tests/packages/"),
-    "upgrade": Area("vastskyd/model/ vastskyd/peers/ tools/releases/", "/test_upgrade_"),
+    "upgrade": Area("vastskyd/model/ vastskyd/peers/ tools/releases/", "tests/cluster/releases/"),
     "cockpit": Area("cockpit/ vastskyd/dbus/", "/test_cockpit_"),
     "lab": Area("tools/lab/", "tests/lab/ /test_log_searches_"),
     "smoke": Area("vastskyd/ tools/demo/ tools/cluster/", "tests/smoke/"),

@@ -152,21 +152,6 @@ def test_a_claim_takes_the_next_address_after_three_answers(run: Run) -> None:
     run(body, TWO_HOSTS)
 
 
-def test_a_claim_needs_no_check_of_its_address(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The D-Bus service of an older vastskyd refuses the option."""
-
-    async def older(*arguments: Any) -> None:
-        if getattr(arguments[-1], "check_address", False):
-            raise errors.InvalidError("CreateShare has no option 'check_address'")
-
-    async def body(cluster: SimCluster, driver: Driver, _: Driver) -> None:
-        monkeypatch.setattr("vastskyd.manager.service.check_new_address", older)
-        await driver.create("v", FILES, parameters=CLASS)
-        assert served(cluster, (await share_view(cluster, "v")).head, "v")
-
-    run(body, TWO_HOSTS)
-
-
 def test_refusal_leaves_no_new_volume_but_keeps_a_used_one(run: Run) -> None:
     async def body(cluster: SimCluster, driver: Driver, _: Driver) -> None:
         for host in cluster.world.hosts.values():

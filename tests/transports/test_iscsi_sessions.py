@@ -184,7 +184,7 @@ async def test_no_nvme_login_follows_writes_that_were_not_drained(log_in, monkey
     controller = nvme._Controller("mock", PATH, "mock1", is_live)
     monkeypatch.setattr(nvme, "_controllers", lambda: (controller,))
     monkeypatch.setattr(nvme, "_delete", lambda _: None)
-    monkeypatch.setattr(nvme, "_connect_as_any", Mock(side_effect=DeniedError("refused")))
+    monkeypatch.setattr(nvme, "_connect", Mock(side_effect=DeniedError("refused")))
     with pytest.raises(VastskyError) as raised:
         await nvme.NvmeOverTcp(Threads(), "h1").connect(*NEXT, "x", None, "s1", "")
     assert raised.type is (ConflictError if is_live else DeniedError)

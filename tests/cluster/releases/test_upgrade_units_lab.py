@@ -32,8 +32,8 @@ BEFORE_PREVIOUS, PREVIOUS = list(history.RELEASES)[-2:]
 # A release need not have a new option, so the test declares an old one to be new.
 DECLARE_NEW = """\
 echo 'NEW |= {"CreateVolume.labels"}' \\
-    >>/usr/share/python3-vastskyd/vastskyd/model/protocol/previous_release.py
-systemctl restart vastskyd
+    >>/usr/lib/python3/dist-packages/vastskyd/model/protocol/previous_release.py &&
+    systemctl restart vastskyd
 """
 USE_NEW = "vastskyctl volume create new 8M --label a=b"
 
