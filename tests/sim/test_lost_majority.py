@@ -46,9 +46,9 @@ async def test_returning_managers_join_the_recovered_cluster(cluster, survivor, 
     assert [each.name for each in view.volumes] == ["v"]
     assert f"{', '.join(lost)} must be switched off" in view.warnings[0]
     await recover_on(cluster, survivor)
-    if state == "rebooted":
-        assert "volume attach v HEAD --force" in (await cluster.volume("v")).message
-        await cluster.attach(head=survivor, force=True)
+    head = "HEAD" if state == "rebooted" else survivor
+    assert f"volume attach v {head} --force" in (await cluster.volume("v")).message
+    await cluster.attach(head=survivor, force=True)
     await write(cluster, survivor, 2)
     epoch = cluster.state_of("v").epoch
     cluster.power_on(*lost)
@@ -124,6 +124,7 @@ async def test_new_hosts_replace_those_that_are_lost_for_good(cluster):
     await written(cluster, "n1", copies=3)
     power_cut(cluster, "n2", "n3")
     assert (await recover_on(cluster, "n1")).lost == ("spread",)
+    await cluster.attach(head="n1", force=True)
     await cluster.ask(requests.FailNode(node="n2"))
     await cluster.do(requests.DeleteVolume(volume="spread"))
     await remove(cluster, "n2", "n3")
@@ -169,6 +170,7 @@ async def test_any_host_with_a_later_history_stops_the_old_managers(cluster):
     await written(cluster, "n1", copies=3, standby=("n2",))
     power_cut(cluster, "n2", "n3")
     await recover_on(cluster, "n1")
+    await cluster.attach(head="n1", force=True)
     await write(cluster, "n1", 2)
     power_cut(cluster, "n1")
     cluster.power_on("n2", "n3")
@@ -241,6 +243,7 @@ async def test_host_that_failed_long_before_brings_back_nothing_obsolete(cluster
     await copied(cluster, "n1")
     power_cut(cluster, "n3")
     await recover_on(cluster, "n1")
+    await cluster.attach(head="n1", force=True)
     await write(cluster, "n1", 3)
     cluster.power_on("n2")
     await rejoined(cluster, "n2")
@@ -280,6 +283,7 @@ async def test_large_cluster_becomes_whole(cluster, count, size_bytes):
     power_cut(cluster, "n2", "n3")
     await recover_on(cluster, "n1")
     for name in names:
+        await cluster.attach(name, "n1", force=True)
         await write(cluster, "n1", 2, name)
     cluster.power_on("n2", "n3")
     await become_whole(cluster)
@@ -335,6 +339,7 @@ async def test_host_returns_without_its_disk(cluster):
     (disk,) = cluster.state().disks_of("n2")
     power_cut(cluster, "n2", "n3")
     await recover_on(cluster, "n1")
+    await cluster.attach(head="n1", force=True)
     cluster.world.hosts["n2"].media.pop()
     cluster.power_on("n2", "n3")
     await become_whole(cluster, "disk-unseen")

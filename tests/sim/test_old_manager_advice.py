@@ -78,7 +78,7 @@ async def test_following_the_advice_brings_the_old_manager_back(site: Site) -> N
     assert not (await site.run("n1", f"join {token} --replace")).code
 
     async def is_healthy() -> bool:
-        return (await site.status()).health == "ok"
+        return (await site.status()).health == "ok" and site.attached_on("web") == "n1"
 
     await site.until("the cluster is healthy", 200, is_healthy)
     assert await read(site, "n1", "web") == {1}

@@ -64,6 +64,7 @@ async def test_split_brain(site):
     await site.until("it fails over", 120, lambda: site.attached_on("data") == "n2")
     await write(site, "n2", 3, "data")
     await recover_on(site, "n3")
+    await site.attach("data", "n3", force=True)
     await write(site, "n3", 2, "data")
     site.world.heal()
     await become_whole(site, "split-brain")

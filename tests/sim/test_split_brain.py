@@ -32,6 +32,7 @@ async def diverge(cluster, **options):
     await cluster.until("v fails over", 120, lambda: cluster.attached_on("v") == "n2")
     await write(cluster, "n2", 3)
     await recover_on(cluster, "n1")
+    await cluster.attach(head="n1", force=True)
     await write(cluster, "n1", 2)
 
 
@@ -126,6 +127,7 @@ async def test_later_of_two_recoveries_prevails(cluster):
     await written(cluster, "n1", copies=3)
     power_cut(cluster, "n2", "n3")
     await recover_on(cluster, "n1")
+    await cluster.attach(head="n1", force=True)
     await write(cluster, "n1", 2)
     power_cut(cluster, "n1")
     cluster.power_on("n2")
@@ -211,6 +213,7 @@ async def test_user_of_a_shared_volume_is_not_switched_to_the_other_history(clus
     await fail_over_behind_a_partition(cluster)
     await write(cluster, "n3", 3)
     await recover_on(cluster, "n1")
+    await cluster.attach(head="n1", force=True)
     await write(cluster, "n1", 2)
     cluster.world.heal()
     await second_volume(cluster)
@@ -226,6 +229,7 @@ async def test_segments_that_only_the_other_side_has_are_kept(cluster):
     first, *_ = sorted(hosts_of(cluster, 1) - hosts_of(cluster, 0))
     power_cut(cluster, "n2", "n3", "n4", "n5")
     await recover_on(cluster, "n1")
+    await cluster.attach(head="n1", force=True)
     await write(cluster, "n1", 2)
     cluster.world.heal()
     cluster.power_on(first)
@@ -263,6 +267,7 @@ async def test_volume_that_the_other_side_has_converted_to_parity_is_kept(cluste
     await cluster.do(requests.SetLayout(volume="v", layout=Layout.RAID5, legs=3))
     await write(cluster, "n2", 3)
     await recover_on(cluster, "n3")
+    await cluster.attach(head="n3", force=True)
     await write(cluster, "n3", 2)
     cluster.world.heal()
     await second_volume(cluster)
@@ -321,6 +326,7 @@ async def diverge_thin(cluster):
     await cluster.until("v fails over", 120, lambda: cluster.attached_on("v") == "n2")
     await write(cluster, "n2", 3)
     await recover_on(cluster, "n3")
+    await cluster.attach(head="n3", force=True)
     await write(cluster, "n3", 2)
     cluster.manager = "n1"
     await cluster.ask(requests.FailNode(node="n3"))

@@ -1,4 +1,4 @@
-"""Each way of recovering the database names the attached volumes that may lack later writes."""
+"""After any recovery, a volume that may have failed over takes no writes until it is forced."""
 
 import asyncio
 import copy
@@ -9,6 +9,7 @@ from tests.sim.disaster.images import DatabaseImage
 from tests.sim.disaster.site import Site
 from tests.sim.fixtures.hosts import shut_down
 from tests.sim.fixtures.majorities import (
+    become_whole,
     heads_of,
     power_cut,
     preview,
@@ -18,16 +19,16 @@ from tests.sim.fixtures.majorities import (
     write,
     written,
 )
-from tests.sim.fixtures.managers import leader, settle_on
+from tests.sim.fixtures.managers import settle_on
 from tests.sim.fixtures.recovery import RECORDED_S, lose
 from tests.sim.fixtures.reversions import DETECTED_S
 from tests.sim.shapes import simulated
-from vastskyd.model.api import requests
 
-WARNING = "volume db stays attached on n2, but lacks its leg on n1"
-ABSENT_WARNING = "volume db is attached on the missing head n4, and lacks its leg on n1"
-PRECAUTION = "reboot n4 before it reconnects"
-OLD, NEW = 1, 2
+FORCE = "volume attach db n2 --force"
+# Longer than the delay before a rebuild.
+WAITED_S = 700
+DOWN_S = 300
+OLD, NEW, LATEST = 1, 2, 3
 
 on_two_hosts = simulated(lambda: Site(1, hosts=2))
 on_three_hosts = simulated(lambda: Site(1, hosts=3))
@@ -59,12 +60,51 @@ async def found_on_n2(site: Site) -> str:
     return await run(site, "n2", "cluster recover --allow-missing")
 
 
+async def blocked_write(site: Site, head: str) -> asyncio.Task[None]:
+    """Returns a flushed write that the volume has not acknowledged for a long time."""
+
+    async def flushed_write() -> None:
+        await site.world.hosts[head].write("db", 0, LATEST)
+        await site.world.hosts[head].flush("db")
+
+    task = asyncio.create_task(flushed_write())
+    await asyncio.wait([task], timeout=WAITED_S)
+    assert not task.done()
+    return task
+
+
+async def check_waits_until_forced(site: Site, head: str = "n2") -> None:
+    task, epoch = await blocked_write(site, head), site.state_of("db").epoch
+    force = f"volume attach db {head} --force"
+    assert force in (await site.run(head, "status")).output
+    assert "continues on" in (await site.run(head, force)).output
+    await asyncio.wait_for(task, 60)
+    assert (await read(site, head, "db"), site.state_of("db").epoch) == ({LATEST}, epoch)
+    assert "the last writes may be lost" in (await site.run(head, "events")).output
+
+
+async def recover_without_the_majority(site: Site, *, failed_over: bool = True) -> str:
+    await written(site, "n2", "db", without="n3", standby=("n1",))
+    if failed_over:
+        await fail_over_unnoticed(site)
+    power_cut(site, "n1", "n3")
+    await preview(site, "n2")
+    return await run(site, "n2", "cluster recover --again --allow-missing")
+
+
+async def return_to_n2(site: Site) -> None:
+    site.world.heal()
+    site.boot("n1")
+    site.boot("n3")
+    await become_whole(site)
+
+
 @on_two_hosts
-async def test_founding_warns_and_the_writes_return_as_a_second_volume(site: Site) -> None:
+async def test_after_founding_and_force_the_writes_return_as_a_second_volume(site: Site) -> None:
     await attach_on_n2(site)
     await fail_over_unnoticed(site)
-    assert WARNING in await found_on_n2(site)
-    await write(site, "n2", OLD, "db")
+    assert FORCE in await found_on_n2(site)
+    await check_waits_until_forced(site)
     site.reinstall("n1")
     site.world.heal()
     token = (await site.run("n2", "cluster token")).output.split()[-1]
@@ -93,59 +133,109 @@ async def test_manager_loses_its_database_and_its_disk(site: Site, database: str
     site.world.heal()
     site.boot("n1")
     await asyncio.sleep(DETECTED_S)
-    assert WARNING in await run(site, "n1", "cluster recover --allow-missing")
-    assert await read(site, "n2", "db") == {OLD}
+    assert FORCE in await run(site, "n1", "cluster recover --allow-missing")
+    await check_waits_until_forced(site)
+
+
+@pytest.mark.parametrize("recoveries", [1, 2])
+@on_three_hosts
+async def test_majority_is_lost_after_a_failover(site: Site, recoveries: int) -> None:
+    shown = await recover_without_the_majority(site)
+    for _ in range(1, recoveries):
+        await asyncio.sleep(60)
+        shown = await run(site, "n2", "cluster recover --again --allow-missing")
+    assert FORCE in shown
+    await check_waits_until_forced(site)
 
 
 @on_three_hosts
-async def test_majority_is_lost_after_a_failover(site: Site) -> None:
+async def test_force_right_after_the_recovery_keeps_the_programs(site: Site) -> None:
+    await recover_without_the_majority(site, failed_over=False)
+    assert "continues on n2" in (await site.run("n2", FORCE)).output
+    await write(site, "n2", NEW, "db")
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "volume attach db n2",
+        "volume detach db",
+        "volume set db --copies 1",
+        "node fail n1",
+        "node remove n1",
+        "node maintain n2 --force",
+        "disk fail DISK",
+        "disk retire DISK",
+        "cluster stop",
+    ],
+)
+@on_three_hosts
+async def test_no_other_command_releases_the_writes(site: Site, command: str) -> None:
+    await recover_without_the_majority(site)
+    task, (disk,) = await blocked_write(site, "n2"), site.state().disks_of("n1")
+    other = asyncio.create_task(site.run("n2", command.replace("DISK", disk.id)))
+    await asyncio.sleep(WAITED_S)
+    assert not other.done() or "Usage:" not in other.result().output
+    assert not task.done()
+    await run(site, "n2", FORCE)
+    await asyncio.wait_for(task, 60)
+    other.cancel()
+
+
+@on_three_hosts
+async def test_returning_disks_bring_the_later_writes_without_a_second_volume(site: Site) -> None:
+    await recover_without_the_majority(site)
+    task = await blocked_write(site, "n2")
+    await return_to_n2(site)
+    assert not task.done() or task.exception()
+    task.cancel()
+    assert [each.name for each in site.state().volumes.values()] == ["db"]
+    assert await read(site, site.attached_on("db"), "db") == {NEW}
+
+
+@on_three_hosts
+async def test_unfenced_head_keeps_its_programs_when_the_disks_return(
+    site: Site,
+) -> None:
+    await recover_without_the_majority(site, failed_over=False)
+    task, epoch = await blocked_write(site, "n2"), site.state_of("db").epoch
+    await return_to_n2(site)
+    await asyncio.wait_for(task, 60)
+    assert [(each.name, each.epoch) for each in site.state().volumes.values()] == [("db", epoch)]
+    assert await read(site, "n2", "db") == {LATEST}
+
+
+@on_three_hosts
+async def test_deletion_by_the_other_side_does_not_release_the_writes(site: Site) -> None:
     await written(site, "n2", "db", without="n3", standby=("n1",))
     await fail_over_unnoticed(site)
+    for command in ("volume detach db", "volume delete db"):
+        await run(site, "n1", command)
+    await asyncio.sleep(RECORDED_S)
     power_cut(site, "n1", "n3")
-    await preview(site, "n2")
-    assert WARNING in await run(site, "n2", "cluster recover --again --allow-missing")
-    assert await read(site, "n2", "db") == {OLD}
+    await recover_on(site, "n2")
+    task = await blocked_write(site, "n2")
+    await return_to_n2(site)
+    assert not task.done() or task.exception()
+    task.cancel()
+    assert not site.state().volumes
 
 
+@pytest.mark.parametrize("was_found", [False, True])
 @on_three_hosts
-async def test_fenced_head_returns_after_the_recovery(site: Site) -> None:
-    await written(site, "n2", "db", without="n3", standby=("n1",))
+async def test_fenced_head_returns_after_the_recovery(site: Site, was_found: bool) -> None:
+    await written(
+        site, "n2", "db", without="" if was_found else "n3", standby=("n1",), copies=2 + was_found
+    )
     await fail_over_unnoticed(site)
     power_cut(site, "n1")
     await recover_on(site, "n3")
     site.world.heal()
     await rejoined(site, "n2")
-    assert WARNING in (await site.run("n3", "events --severity warning")).output
-    assert await read(site, "n2", "db") == {OLD}
-
-
-@pytest.mark.parametrize("founds", [False, True])
-@on_three_hosts
-async def test_head_of_a_volume_that_was_not_found_is_warned_of(site: Site, founds: bool) -> None:
-    """The records on n3 name the new head, and its disks know neither."""
-    await written(site, "n2", "db", without="n3", standby=("n1",))
-    if founds:
-        await run(site, "n1", "cluster set --manager n1")
-        await asyncio.sleep(60)
-    await fail_over_unnoticed(site)
-    power_cut(site, "n1")
-    if founds:
-        await run(site, "n3", "cluster init --from-disks")
-        shown = await run(site, "n3", "cluster recover --allow-missing")
-        assert "any host that has not joined was only cut off, reboot it" in shown
-        return
-    await preview(site, "n3")
-    shown = await run(site, "n3", "cluster recover --again --allow-missing")
-    assert "if n1 or n2 was only cut off, reboot it before it reconnects" in shown
-    assert "failed over meanwhile, such as db" in shown
-    await asyncio.sleep(10)
-    assert "may resume volume db with stale data: reboot n2" in await output(site, "status")
-    power_cut(site, "n2")
-    site.boot("n2")
-    site.world.heal()
-    await rejoined(site, "n2")
-    await asyncio.sleep(60)
-    assert heads_of(site, "db") == []
+    if was_found:  # n3 knows the later epoch
+        await site.until("n2 is fenced", 60, lambda: "n2" not in heads_of(site, "db"))
+    else:
+        await check_waits_until_forced(site)
 
 
 async def attach_on_n4_without_a_leg(site: Site) -> None:
@@ -185,36 +275,27 @@ async def output(site: Site, command: str) -> str:
     return (await site.run("n3", command)).output
 
 
-@pytest.mark.parametrize("founds", [False, True])
-@on_four_hosts
-async def test_missing_head_without_a_leg_is_warned_of(site: Site, founds: bool) -> None:
-    shown = await recover_without_the_fenced_head(site, founds=founds)
-    assert ABSENT_WARNING in shown
-    assert PRECAUTION in shown
-    (line,) = (each for each in (await output(site, "status")).splitlines() if PRECAUTION in each)
-    assert line.startswith("  node n4 ")
-    assert f"volume db with stale data: {PRECAUTION}" in line
+async def join_n3(site: Site, host: str) -> None:
+    await run(site, host, f"join {(await output(site, 'cluster token')).split()[-1]}")
+
+
+async def has_rejoined(site: Site) -> bool:
+    return "node n4 has rejoined" in await output(site, "events")
 
 
 @pytest.mark.parametrize("founds", [False, True])
 @on_four_hosts
 async def test_fenced_head_without_a_leg_returns(site: Site, founds: bool) -> None:
-    await recover_without_the_fenced_head(site, founds=founds)
+    assert "db HEAD --force" in await recover_without_the_fenced_head(site, founds=founds)
     site.world.heal()
     if founds:
-        await run(site, "n4", f"join {(await output(site, 'cluster token')).split()[-1]}")
-
-    async def has_rejoined() -> bool:
-        return "node n4 has rejoined" in await output(site, "events")
-
-    await site.until("n4 has rejoined", 90, has_rejoined)
-    events = await output(site, "events --severity warning")
-    assert events.count("volume db stays attached on n4, but lacks its leg on n1") == 1
-    assert await read(site, "n4", "db") == {OLD}
+        await join_n3(site, "n4")
+    await site.until("n4 has rejoined", 90, lambda: has_rejoined(site))
+    await check_waits_until_forced(site, "n4")
 
 
 @on_four_hosts
-async def test_after_the_advised_reboot_the_volume_needs_force(site: Site) -> None:
+async def test_rebooted_head_needs_force_too(site: Site) -> None:
     await recover_without_the_fenced_head(site)
     power_cut(site, "n4")
     site.boot("n4")
@@ -222,60 +303,72 @@ async def test_after_the_advised_reboot_the_volume_needs_force(site: Site) -> No
     await rejoined(site, "n4")
     await asyncio.sleep(60)
     assert heads_of(site, "db") == []
-    assert "stays attached" not in await output(site, "events")
     await run(site, "n3", "volume attach db n4 --force")
     assert await read(site, "n4", "db") == {OLD}
 
 
 @on_four_hosts
-async def test_forced_attach_elsewhere_ends_the_warnings_about_the_head(site: Site) -> None:
-    await recover_without_the_fenced_head(site)
-    await run(site, "n3", "volume attach db n3 --force")
-    assert "resume volume db" not in await output(site, "status")
+async def test_head_returns_that_had_dropped_one_of_three_legs(site: Site) -> None:
+    """The two disks that were found still list all three legs, but the failover fenced only n1."""
+    await settle_on(site, "n1", "n2", "n3")
+    await run(site, "n1", "cluster set --manager n1")
+    await run(site, "n1", "node maintain n4 --no-wait")
+    await run(site, "n1", "volume create db 8M --copies 3")
+    await run(site, "n1", "node resume n4")
+    await run(site, "n1", "volume attach db n4")
+    await write(site, "n4", OLD, "db")
+    await asyncio.sleep(RECORDED_S)
+    site.world.kill_daemon("n2", down_s=DOWN_S)
+    power_cut(site, "n3")
+    await write(site, "n4", OLD, "db")
+    await site.until(
+        "it is dropped", 60, lambda: len(site.state_of("db").segments[0].in_sync()) == 2
+    )
+    site.world.partition("n4")
+    await run(site, "n1", "volume failover db n1")
+    await write(site, "n1", NEW, "db")
+    power_cut(site, "n1")
+    site.boot("n3")
+    await asyncio.sleep(DOWN_S)
+    await run(site, "n3", "cluster init --from-disks")
+    await join_n3(site, "n2")
+    assert "--force" not in await run(site, "n3", "cluster recover --allow-missing")
     site.world.heal()
-    await rejoined(site, "n4")
-    assert "stays attached" not in await output(site, "events")
+    await join_n3(site, "n4")
+    await site.until("n4 has rejoined", 90, lambda: has_rejoined(site))
+    await check_waits_until_forced(site, "n4")
 
 
 @on_three_hosts
-async def test_no_warning_if_the_missing_leg_returns_with_its_head(site: Site) -> None:
-    await written(site, "n2", "db", without="n1")
-    power_cut(site, "n1", "n2")
-    view = await recover_on(site, "n3")
-    assert not any("db" in each.split() for each in view.warnings)
-    assert "resume volume db" not in await output(site, "status")
-
-
-@on_three_hosts
-async def test_no_warning_of_the_only_missing_host(site: Site) -> None:
-    await written(site, "n2", "db", without="n3")
-    host = leader(site)
-    power_cut(site, "n3" if host == "n2" else "n2")
-    await site.ask(requests.BeginRecovery())
-    assert "reboot" not in " ".join((await preview(site, host)).warnings)
+async def test_volume_with_two_of_three_legs_continues(site: Site) -> None:
+    await written(site, "n2", "db", copies=3)
+    power_cut(site, "n1")
+    await asyncio.sleep(DETECTED_S)
+    assert "--force" not in await run(site, "n2", "cluster recover --again --allow-missing")
+    await write(site, "n2", NEW, "db")
 
 
 @on_two_hosts
-async def test_no_warning_if_the_missing_leg_was_known_to_be_stale(site: Site) -> None:
+async def test_volume_continues_if_the_missing_leg_was_known_to_be_stale(site: Site) -> None:
     await attach_on_n2(site)
     await shut_down(site, ["n1"])
-    assert "stays attached" not in await found_on_n2(site)
-    assert heads_of(site, "db") == ["n2"]
+    assert "--force" not in await found_on_n2(site)
+    await write(site, "n2", NEW, "db")
 
 
 @on_two_hosts
-async def test_no_warning_if_all_legs_are_found(site: Site) -> None:
+async def test_volume_continues_if_all_legs_are_found(site: Site) -> None:
     await attach_on_n2(site)
     await lose(site)
-    assert (await preview(site, "n1")).warnings == ()
+    assert "--force" not in await run(site, "n1", "cluster recover")
+    await write(site, "n2", NEW, "db")
 
 
 @on_two_hosts
-async def test_no_warning_if_current_records_confirm_the_attachment(site: Site) -> None:
+async def test_volume_continues_if_the_missing_host_still_serves_its_leg(site: Site) -> None:
     await run(site, "n1", "volume create db 8M --attach n1")
-    await write(site, "n1", OLD, "db")
     await asyncio.sleep(RECORDED_S)
-    power_cut(site, "n2")
-    await site.ask(requests.BeginRecovery())
-    view = await preview(site, "n1")
-    assert ("node n2" in view.missing, view.warnings) == (True, ())
+    site.world.kill_daemon("n2", down_s=DOWN_S)
+    await run(site, "n1", "cluster recover --again --allow-missing")
+    await write(site, "n1", NEW, "db")
+    assert "--force" not in (await site.run("n1", "status")).output

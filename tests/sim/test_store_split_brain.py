@@ -49,6 +49,7 @@ async def test_store_keeps_all_files_until_the_other_index_is_adopted(cluster):
         "it fails over", 120, lambda: cluster.attached_on("media-index") in HOSTS[1:]
     )
     await recover_on(cluster, "n1")
+    await cluster.attach("media-index", "n1", force=True)
 
     def continues_alone():
         return all(len(each.in_sync()) == 1 for each in cluster.state_of("media-index").segments)

@@ -110,10 +110,6 @@ class FoundingMode(RecoveryMode):
     def _problem(self) -> str:
         return f"{_WHY}: {_NEXT}"
 
-    def _absent_heads(self, rebuilt: Rebuilt) -> list[str]:
-        """The disks name only the hosts with which they share a volume."""
-        return [*super()._absent_heads(rebuilt), "any host that has not joined"]
-
     def _rebuilt(self, abandon: Collection[str] = ()) -> Rebuilt:
         disks = (disk for host in self._hosts.values() for disk in host.descriptions.values())
         sealed = {extent.volume for disk in disks for extent in disk.extents if extent.sealed}

@@ -15,16 +15,10 @@ from vastskyd.manager.age_monitor import OutdatedCopyError, OutdatedError, rejoi
 from vastskyd.manager.features.table import EXTENSIONS
 from vastskyd.manager.inventories import read_inventory
 from vastskyd.manager.rebuild.hosts import RebuildInput
-from vastskyd.manager.rebuild.inventory_index import InventoryIndex
-from vastskyd.manager.rebuild.stale_volumes import (
-    missing_head_note,
-    stale_note,
-    unfound_volumes_note,
-)
 from vastskyd.manager.rebuild.volumes import Rebuilt, rebuild
 from vastskyd.manager.state.access import access_of
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
-from vastskyd.manager.state.lost_legs import doubtful_heads, lost_mirrors, was_not_found
+from vastskyd.manager.state.lost_legs import has_unseen_quorum, was_not_found
 from vastskyd.manager.state.managers.former import outsiders
 from vastskyd.model.api import requests
 from vastskyd.model.api import views as answers
@@ -32,7 +26,7 @@ from vastskyd.model.api.problems import ProblemKind
 from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.pairs import TAKE_OVER
-from vastskyd.model.cluster.records import Encryption, Volume
+from vastskyd.model.cluster.records import Encryption
 from vastskyd.model.errors import (
     ConflictError,
     DamagedError,
@@ -305,7 +299,12 @@ class RecoveryMode:
             missing=rebuilt.missing,
             blocked=rebuilt.blocked,
             listens_s=self._connect_time_left_s(),
-            notes=(*rebuilt.notes, *self._notes(lost), *self._lost_schedules(rebuilt)),
+            notes=(
+                *rebuilt.notes,
+                *self._notes(lost),
+                *self._waiting_volumes(records),
+                *self._lost_schedules(rebuilt),
+            ),
             lost=lost,
             in_use=tuple(sorted(rebuilt.in_use.values())),
             warnings=tuple(self._warnings(rebuilt)),
@@ -321,6 +320,17 @@ class RecoveryMode:
             yield _COPY_NOTE if isinstance(self._why, OutdatedCopyError) else _ROLLBACK_NOTE
         if not self._before.cluster:
             yield LOST_NOTE
+
+    def _waiting_volumes(self, records: ClusterState) -> Iterator[str]:
+        for volume in sorted(records.volumes.values(), key=lambda each: each.name):
+            on = volume.user_attachment()
+            if on and has_unseen_quorum(records, volume) and not was_not_found(records, volume):
+                head = on.head if on.head in self._hosts else "HEAD"
+                yield (
+                    f"volume {volume.name} will wait for missing disks, which may have later"
+                    " writes; if their hosts are off, you can accept that loss:"
+                    f" `vastskyctl volume attach {volume.name} {head} --force`"
+                )
 
     def _lost_schedules(self, rebuilt: Rebuilt) -> Iterator[str]:
         """A backup cannot tell a deleted volume from one on missing disks, so it keeps neither."""
@@ -350,10 +360,7 @@ class RecoveryMode:
                 f"if {absent} was a manager, keep it off until you move its /var/lib/vastsky away:"
                 " otherwise two clusters may serve the same volumes (a split brain)"
             )
-        yield from self._stale_volumes(rebuilt)
         yield from self._stopped_services(rebuilt)
-        if heads := self._absent_heads(rebuilt):
-            yield unfound_volumes_note(heads, lost_mirrors(rebuilt.records))
         is_backup = not self._are_recent and bool(self._before.generation)
         if (events := self._before.events) and (is_backup or self._left_behind()):
             time_s = max(events.values(), key=lambda each: each.number).time_s
@@ -374,27 +381,6 @@ class RecoveryMode:
                 f"volume {name} stays detached, and is not served until you attach it:"
                 f" `vastskyctl volume attach {name} HEAD`"
             )
-
-    def _absent_heads(self, rebuilt: Rebuilt) -> list[str]:
-        return [*doubtful_heads(rebuilt.records)]
-
-    def _stale_volumes(self, rebuilt: Rebuilt) -> Iterator[str]:
-        if len(rebuilt.records.nodes) == 1:  # there is no other head
-            return
-        found = InventoryIndex.of(self._hosts)
-        for volume in sorted(rebuilt.records.volumes.values(), key=lambda each: each.name):
-            if not self._confirms(volume):
-                note = stale_note(found, volume, self._hosts)
-                if note := note or missing_head_note(found, volume, self._hosts):
-                    yield note
-
-    def _confirms(self, volume: Volume) -> bool:
-        """Returns whether the old records prove that no other head has had the volume since."""
-        is_overtaken = isinstance(self._why, OutdatedError | SupersededError) or self._left_behind()
-        if is_overtaken or not self._are_recent:
-            return False
-        known = self._before.volumes.get(volume.id)
-        return known is not None and known.epoch == volume.epoch
 
     def starts_history(self, records: ClusterState) -> bool:
         """Returns whether other managers may continue without the rebuilt records, or have."""

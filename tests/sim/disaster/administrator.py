@@ -221,7 +221,9 @@ class Administrator:
         if "wait for it to finish" in result.output:
             await asyncio.sleep(5)
             result = await self._site.run(host, command)
-        self._ledger.accept(suggested.line if "--force" in command else result.confirmed, began_s)
+        # Confirming a recovery does not run the forced attaches that its preview offers.
+        confirmed = re.sub(r".*--force`", "", result.confirmed)
+        self._ledger.accept(suggested.line if "--force" in command else confirmed, began_s)
         if (split := _SPLIT.search(command)) and not result.code:
             is_unread = split[0] not in self._inspected and "delete" in command
             if (is_unread and self._site.destroyed) or "--force" in command or "replace" in command:

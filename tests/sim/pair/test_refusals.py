@@ -112,6 +112,8 @@ async def test_an_outdated_copy_needs_force_and_leads_to_a_recovery(site):
     assert "outdated copy" in problem
     await asyncio.sleep(20)
     assert "rollback" not in problem + await site.ctl("cluster recover --allow-missing", "n2")
+    for name in ("b", "later"):
+        await site.ctl(f"volume attach {name} n2 --force", "n2")
     await site.write_on("n2", "b", "later")
     site.boot("n1")
     await site.await_health()

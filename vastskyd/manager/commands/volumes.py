@@ -36,7 +36,14 @@ from vastskyd.manager.state.groups.combinations import check_no_followers
 from vastskyd.manager.state.groups.heads import awaited_follower, led_followers
 from vastskyd.manager.state.groups.members import followers_of
 from vastskyd.manager.state.leg_status import lacks_legs
-from vastskyd.manager.state.lost_legs import lacks_data, lost_data_hint, needs_force, waiting_advice
+from vastskyd.manager.state.lost_legs import (
+    has_device,
+    lacks_data,
+    lost_data_hint,
+    may_be_fenced,
+    needs_force,
+    waiting_advice,
+)
 from vastskyd.manager.state.new_ids import new_volume_id
 from vastskyd.manager.state.node_status import unreachable_hint
 from vastskyd.manager.state.older_legs import (
@@ -207,6 +214,8 @@ def _attach(context: PlanningContext, volume: Volume, head: Node, request: Attac
     check_created(volume)
     if request.also and not volume.shared:
         raise not_shared(volume)
+    if request.force and _waits_on(context, volume, head.id):
+        return _release_writes(context, volume, head.id)
     if live_uses(volume) and (on := volume.user_attachment()) is not None:
         check_attachable(context, head, volume)
         if (job := add_user(context, volume, on, head.id, request)) is not None:
@@ -292,6 +301,26 @@ def _report_forced(context: PlanningContext, volume: Volume, head: NodeId) -> No
         )
     if newer := next(newer_absent_legs(context, volume, legs), None):
         context.warn_always(f"{disk_name(newer.disk)} has a newer replica, but is unavailable")
+
+
+def _waits_on(context: PlanningContext, volume: Volume, head: NodeId) -> bool:
+    """Returns whether the head runs the volume, and only a recovery's doubt blocks its writes."""
+    on = volume.user_attachment()
+    if on is None or on.head != head or not may_be_fenced(context, volume):
+        return False
+    status = context.node_status[head]
+    if context.may_wait and not status.current:
+        raise NotYetError  # right after the recovery, it would seem to have lost its device
+    return status.online and has_device(context, volume) and not lacks_data(context, volume)
+
+
+def _release_writes(context: PlanningContext, volume: Volume, head: NodeId) -> Job:
+    """Lets the missing legs leave the in-sync sets. A new epoch would kill the head's programs."""
+    _report_forced(context, volume, head)
+    segments = tuple(msgspec.structs.replace(each, in_doubt=False) for each in volume.segments)
+    context.records.update(context.records.volumes[volume.id], segments=segments)
+    outcome = f"volume {volume.name} continues on {head} without its missing legs"
+    return context.instant_job(JobKind.ATTACH, volume.id, volume.name, outcome)
 
 
 def _ongoing_attach(

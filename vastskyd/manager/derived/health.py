@@ -28,6 +28,7 @@ from vastskyd.manager.state.kept_legs import (
     salvage_command,
 )
 from vastskyd.manager.state.leg_status import (
+    active_legs,
     leg_statuses,
     reachable,
     required_segments,
@@ -37,7 +38,9 @@ from vastskyd.manager.state.leg_status import (
 from vastskyd.manager.state.lost_legs import (
     absent_hosts_note,
     assembly_message,
+    has_device,
     lost_legs_hint,
+    may_be_fenced,
     older_legs_advice,
     readmission_advice,
     reverted_disks_advice,
@@ -86,6 +89,17 @@ _MOVE_STEPS = {
 }
 
 
+def _may_use_all_legs(context: PlanningContext, volume: Volume) -> bool:
+    """Hosts that a recovery has missed may still serve their exports to a running head."""
+    on = volume.user_attachment()
+    if on is None or not context.node_status[on.head].online:
+        return False
+    if may_be_fenced(context, volume) and volume_status(context, volume) is None:
+        return True
+    active = active_legs(leg_statuses(context, volume).values())
+    return all(each.legs and active.issuperset(each.in_sync()) for each in volume.segments)
+
+
 def volume_health(context: PlanningContext, volume: Volume) -> tuple[Health, str]:
     """Returns the volume's health, and a sentence about what is wrong or unfinished."""
     health, why = _volume_health(context, volume)
@@ -95,7 +109,12 @@ def volume_health(context: PlanningContext, volume: Volume) -> tuple[Health, str
 
 def _volume_health(context: PlanningContext, volume: Volume) -> tuple[Health, str]:
     attachment = volume.user_attachment()
-    advice = reverted_disks_advice(context, volume) or unseen_disks_advice(context, volume)
+    advice = reverted_disks_advice(context, volume)
+    if not advice and (advice := unseen_disks_advice(context, volume)):
+        if _may_use_all_legs(context, volume):
+            advice = ""
+        elif has_device(context, volume) and may_be_fenced(context, volume):
+            return Health.STALLED, advice
     if advice := advice or lost_snapshot_advice(context, volume):
         return Health.UNAVAILABLE, advice
     if attachment is not None and attachment.state is AttachmentState.UNFENCED:

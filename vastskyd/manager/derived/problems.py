@@ -62,7 +62,6 @@ from vastskyd.manager.state.kept_legs import (
     last_copy_note,
 )
 from vastskyd.manager.state.leg_status import reachable
-from vastskyd.manager.state.lost_legs import stale_head_caution
 from vastskyd.manager.state.managers.former import exposure_warnings, old_manager_caution
 from vastskyd.manager.state.node_status import NodeStatus, route_faults, unreachable_hint
 from vastskyd.manager.state.services import service_report
@@ -360,8 +359,7 @@ def _unseen_since(context: PlanningContext, node: Node) -> str:
 
 
 def _describe_unseen(context: PlanningContext, node: Node) -> tuple[str, str]:
-    caution = stale_head_caution(context, node.id)
-    message = f" {_unseen_since(context, node)}{caution}"
+    message = f" {_unseen_since(context, node)}"
     remove = f"if it is lost permanently: `vastskyctl node remove {node.id}`"
     if node.is_expected:
         return message, (
@@ -379,7 +377,7 @@ def _describe_unseen(context: PlanningContext, node: Node) -> tuple[str, str]:
             "when it returns, add it with `vastskyctl cluster recover --again`; if it was"
             " reinstalled, run `vastskyctl join TOKEN --replace` on it instead"
         )
-    return f"{message}{';' if caution else ':'} {step}", remove
+    return f"{message}: {step}", remove
 
 
 def _of_report(

@@ -20,7 +20,6 @@ from vastskyd.manager.rebuild.hosts import RebuildInput
 from vastskyd.manager.rebuild.inventory_index import InventoryIndex
 from vastskyd.manager.rebuild.settings import settle_services
 from vastskyd.manager.rebuild.split_clones import move_clones
-from vastskyd.manager.rebuild.stale_volumes import stale_note
 from vastskyd.manager.rebuild.volumes import free_name, rebuild
 from vastskyd.manager.rules.attachment.attach import begin_attachment
 from vastskyd.manager.rules.attachment.forced_attaches import (
@@ -36,7 +35,7 @@ from vastskyd.manager.state.clones import is_on_source
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.kept_legs import keep_last_copies, recovered_kept_at
-from vastskyd.manager.state.lost_legs import is_waiting
+from vastskyd.manager.state.lost_legs import has_device, is_waiting
 from vastskyd.manager.state.split_brains import split_brain
 from vastskyd.model.cluster.disks import Disk, DiskState, Extent, ExtentState
 from vastskyd.model.cluster.events import Severity
@@ -129,10 +128,7 @@ class _Readmission:
         self._affected = {*self._found.volumes, *(each.volume for each in self._expected)}
         self._affected |= self._found.deleted & self._records.volumes.keys()
         self._deleted = {each.volume for each in self._expected} - self._records.volumes.keys()
-        self._resumed = set(filter(self._resumes, self._found.stacks))
-        source = self._input()
-        self._all = InventoryIndex.of(source.hosts)
-        rebuilt = rebuild(source, abandon=lambda _: True)
+        rebuilt = rebuild(self._input(), abandon=lambda _: True)
         self._rebuilt, self._notes = rebuilt.records, rebuilt.notes
         self._affected |= {v.id for v in self._rebuilt.volumes.values() if self._has_leg_here(v)}
         # The second volume of an uncopied clone has no leg on a disk.
@@ -156,9 +152,6 @@ class _Readmission:
         move_clones(records)
         for each in taken:
             self._report(records.volumes[each], is_new=each not in former)
-        for each in sorted(self._resumed.difference(taken) & records.volumes.keys()):
-            if note := stale_note(self._all, records.volumes[each], self._hosts):
-                self._context.event(Severity.WARNING, "volume-recovered", each, note)
         self._undelete(taken.keys() - former.keys())
         for each in sorted(self._affected.difference(taken) & records.volumes.keys()):
             for segment in records.volumes[each].active_segments():
@@ -170,14 +163,6 @@ class _Readmission:
         self._release_unused()
         for note in (*settle_services(records, taken), *settle_groups(records, taken)):
             self._context.event(Severity.WARNING, "volume-recovered", "", note)
-
-    def _resumes(self, volume: VolumeId) -> bool:
-        """Returns whether a returned head still runs the attachment that the records describe. It
-        may have no leg of the volume, whose record then stays as it is."""
-        known = self._records.volumes.get(volume)
-        on = known.user_attachment() if known else None
-        running = ((head, each.epoch) for head, each in self._found.stacks[volume] if each.exposed)
-        return on is not None and (on.head, on.epoch) in running
 
     # --- the rebuild's input ----------------------------------------------------------------
 
@@ -225,8 +210,8 @@ class _Readmission:
         return disk.state is not DiskState.UNSEEN and disk.id not in self._found.disks
 
     def _related_volumes(self) -> set[VolumeId]:
-        """Returns the affected and resumed volumes, and those needed to judge them."""
-        related = self._affected | self._resumed
+        """Returns the affected volumes, and those needed to judge them."""
+        related = set(self._affected)
         for volume in self._records.volumes.values():
             clones = [each.clone for each in volume.pool.clones] if volume.pool else []
             if clones or volume.store or volume.identity or volume.replaces or volume.split_from:
@@ -272,7 +257,7 @@ class _Readmission:
         volume = records.volumes.get(rebuilt.id)
         if volume is None:
             return not self._is_obsolete(rebuilt.id)
-        if is_waiting(self._context, volume) or self._was_copied(volume, rebuilt):
+        if self._was_awaited(volume) or self._was_copied(volume, rebuilt):
             return True
         if self._is_paired and self._was_extended(volume, rebuilt):
             return True
@@ -282,6 +267,13 @@ class _Readmission:
             for leg in segment.legs
             if leg.state in CURRENT
         )
+
+    def _was_awaited(self, volume: Volume) -> bool:
+        """Returns whether the volume has waited for the returned disks. A head that still runs it
+        keeps its programs, unless these disks show that it was fenced."""
+        if not is_waiting(self._context, volume):
+            return False
+        return not has_device(self._context, volume) or self._found.epoch(volume.id) > volume.epoch
 
     def _was_extended(self, volume: Volume, rebuilt: Volume) -> bool:
         """Returns whether the former manager has added to a volume that still relies on a returned
@@ -375,8 +367,6 @@ class _Readmission:
         # The notes on other volumes are void, because their heads were not asked.
         names = {volume.name, found.name, (found.store or found).name}
         notes = [note for note in self._notes if names & {*re.split(r"[ ,:;`]", note)}]
-        if note := stale_note(self._all, volume, self._hosts):
-            notes.append(note)
         if volume.name != found.name and "name" not in volume.amended:
             notes.append(f"its name {found.name} is in use")
         if volume.store and found.store and volume.store.name != found.store.name:

@@ -1,6 +1,6 @@
 """Says how to continue with a volume that cannot be assembled from its reachable legs."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 
 from vastskyd.manager.state.absences import is_expected_back
 from vastskyd.manager.state.cluster_state import ClusterState
@@ -10,6 +10,7 @@ from vastskyd.manager.state.leg_status import (
     extent_status,
     is_outdated,
     is_readable,
+    leg_statuses,
     may_be_outdated,
     reachable,
     required_segments,
@@ -20,12 +21,12 @@ from vastskyd.manager.state.managers.pair import awaits_readmission
 from vastskyd.manager.state.node_status import volume_error
 from vastskyd.manager.state.older_legs import force_command, last_resort_legs, older_legs_step
 from vastskyd.manager.state.space.shortage import join_names
+from vastskyd.model.clone_sources import source_volume
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import (
     Attachment,
     AttachmentState,
-    Role,
     Segment,
     Volume,
 )
@@ -46,6 +47,8 @@ from vastskyd.model.state.reported_state import (
 )
 
 _POWER_OFF = "power off any unreachable head of the volume"
+_MAY_HAVE_WRITERS = (AttachmentState.ATTACHED, AttachmentState.DETACHING)
+_DROPPED = (LegCondition.OUT, LegCondition.RECOVERING)
 
 
 def _restore_or(records: ClusterState) -> str:
@@ -246,9 +249,54 @@ def lost_with(records: ClusterState, disk: Disk) -> list[str]:
     )
 
 
+def has_unseen_quorum(
+    records: ClusterState, volume: Volume, dropped: Container[ExtentId] = ()
+) -> bool:
+    """Returns whether another head can have started from legs that a database rebuild has missed,
+    without fencing one that it has found. The `dropped` legs may have left the in-sync sets."""
+
+    def is_quorum(segment: Segment, legs: Iterable[ExtentId]) -> bool:
+        disks = [records.disk_of(leg) for leg in legs if leg not in dropped]
+        unseen = sum(disk is None or disk.state is DiskState.UNSEEN for disk in disks)
+        return unseen >= recovery_quorum(len(disks), segment.parity)
+
+    stored = [each for each in volume.segments if not _is_uncopied(records, each)]
+    return any(not each.parity for each in stored) and all(
+        each.in_doubt and (is_quorum(each, each.in_sync()) or is_quorum(each, recovery_set(each)))
+        for each in stored
+    )
+
+
+def _is_uncopied(records: ClusterState, segment: Segment) -> bool:
+    """Such a segment of a clone waits whenever its source does."""
+    extents = filter(None, map(records.extents.get, segment.in_sync()))
+    return any(source_volume(extent.disk) for extent in extents)
+
+
+def may_be_fenced(context: PlanningContext, volume: Volume) -> bool:
+    """Returns whether the volume may have failed over unknown to its head and to the disks that a
+    database rebuild has found. Its in-sync sets then stay as they are, so that the head has no
+    write quorum without the missing legs."""
+    if not any(each.in_doubt for each in volume.segments):
+        return False
+    on = volume.user_attachment()
+    if on is None or on.forced or on.state not in _MAY_HAVE_WRITERS:
+        return False
+    legs = leg_statuses(context, volume).values()
+    dropped = {leg.extent for leg in legs if leg.condition in _DROPPED}
+    return has_unseen_quorum(context.records, volume, dropped)
+
+
+def has_device(context: PlanningContext, volume: Volume) -> bool:
+    status = volume_status(context, volume)
+    return bool(status and status.size_bytes)
+
+
 def awaits_unseen_legs(context: PlanningContext, volume: Volume) -> bool:
     """Returns whether only a forced attach can use the volume, because a database rebuild has
     missed legs that may have later writes."""
+    if may_be_fenced(context, volume):
+        return not was_not_found(context.records, volume)
     on = volume.user_attachment()
     doubtful = [each for each in volume.active_segments() if each.in_doubt and not each.parity]
     if not doubtful or (on and on.forced):
@@ -256,53 +304,6 @@ def awaits_unseen_legs(context: PlanningContext, volume: Volume) -> bool:
     if on and on.state is not AttachmentState.FENCING and context.node_status[on.head].online:
         return False
     return any(_found_legs(context.records, each) < len(recovery_set(each)) for each in doubtful)
-
-
-def reboot_precaution(head: NodeId) -> str:
-    return (
-        f"reboot {head} before it reconnects; an attach then needs --force until the missing legs"
-        " return"
-    )
-
-
-def doubtful_heads(records: ClusterState) -> list[NodeId]:
-    """Returns the unseen hosts that may run a volume which has continued on another host's unseen
-    disks. Old records cannot narrow that down: after a failover, they name the new head."""
-    unseen = [node for node in records.nodes.values() if node.unseen]
-    missing = {disk.node for disk in records.disks.values() if disk.state is DiskState.UNSEEN}
-    missing |= {node.id for node in unseen}
-    heads = (node.id for node in unseen if Role.HEAD in node.roles or not node.is_expected)
-    return sorted(head for head in heads if missing - {head})
-
-
-def lost_mirrors(records: ClusterState) -> list[str]:
-    """Returns the lost volumes of which one head can resume a leg that another has left behind."""
-    return sorted(
-        volume.name
-        for volume in records.volumes.values()
-        if volume.copies > 1 and not any(each.parity for each in volume.segments)
-        if was_not_found(records, volume)
-    )
-
-
-def stale_head_caution(context: PlanningContext, head: NodeId) -> str:
-    """Warns if the unseen head could resume volumes that may have continued on legs of other
-    hosts, which a database rebuild has missed too; else empty."""
-    records = context.records
-    is_doubtful = head in doubtful_heads(records)
-    names = set(lost_mirrors(records) if is_doubtful else ())
-    for volume in records.volumes.values():
-        on = volume.user_attachment()
-        if on is None or on.head != head or on.state is not AttachmentState.ATTACHED:
-            continue
-        doubtful = (each for each in volume.segments if each.in_doubt and not each.parity)
-        disks = (records.disk_of(leg) for each in doubtful for leg in recovery_set(each))
-        if any(disk and disk.state is DiskState.UNSEEN and disk.node != head for disk in disks):
-            names.add(volume.name)
-    if not (names or is_doubtful):
-        return ""
-    volumes = f"volume{'s' * (len(names) > 1)} {join_names(sorted(names))}" if names else "a volume"
-    return f", and may resume {volumes} with stale data: {reboot_precaution(head)}"
 
 
 def unseen_disks_advice(context: PlanningContext, volume: Volume) -> str:
@@ -328,9 +329,10 @@ def unseen_disks_advice(context: PlanningContext, volume: Volume) -> str:
 
 
 def is_waiting(context: PlanningContext, volume: Volume) -> bool:
-    """Returns whether the volume lacks unseen disks, and no head has created its device."""
-    status = volume_status(context, volume)
-    return may_be_outdated(context.records, volume) and not (status and status.size_bytes)
+    """Returns whether the volume lacks unseen disks, and cannot have continued without them."""
+    if may_be_fenced(context, volume):
+        return True
+    return may_be_outdated(context.records, volume) and not has_device(context, volume)
 
 
 def waiting_error(context: PlanningContext, volume: Volume) -> ConflictError | None:

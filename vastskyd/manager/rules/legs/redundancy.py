@@ -21,6 +21,7 @@ from vastskyd.manager.state.leg_status import (
     leg_statuses,
     needs_migration,
 )
+from vastskyd.manager.state.lost_legs import may_be_fenced
 from vastskyd.manager.state.managers.pair import awaits_readmission
 from vastskyd.manager.state.older_legs import is_last_resort
 from vastskyd.manager.state.space.leg_placement import place_replacement
@@ -73,7 +74,7 @@ def follow_head(context: PlanningContext) -> None:
         status = node_status.volumes.get(volume.id)
         if not node_status.online or not node_status.fresh or status is None:
             continue
-        if status.epoch != attachment.epoch:
+        if status.epoch != attachment.epoch or may_be_fenced(context, volume):
             continue
         _follow_volume(context, volume, status, current=node_status.current)
 
