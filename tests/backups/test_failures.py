@@ -10,6 +10,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import tempfile
 import threading
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -299,8 +300,27 @@ def test_missing_directory_does_not_restore_as_zeros(volume):
     assert list(restored.values()) == list(volume.blocks.values())
 
 
-@pytest.mark.parametrize("length", [0, 300])
-def test_damaged_snapshot_file_is_named_and_hides_no_other_backup(volume, good, length):
+def imitate_restic_0_20(directory, monkeypatch):
+    """`snapshots` lists nothing, and fails, if it cannot load one file."""
+    real = shutil.copy(shutil.which("restic"), tempfile.gettempdir())  # inside restic's sandbox
+    (wrapper := directory / "restic").write_text(
+        f"""#!/bin/bash
+[[ " $* " == *" snapshots --json "* ]] || exec {real} "$@"
+output=$({real} "$@" 2>&1); status=$?
+[[ $output =~ Ignoring\\ [^:]*:\\ ([[:print:]]*) ]] && echo "${{BASH_REMATCH[1]}}" >&2 && exit 1
+echo "$output" >&$((status ? 2 : 1)); exit $status
+"""
+    )
+    wrapper.chmod(0o755)
+    monkeypatch.setenv("PATH", f"{directory}:{os.environ['PATH']}")
+
+
+@pytest.mark.parametrize(("length", "release"), [(0, "0.18"), (300, "0.18"), (300, "0.20")])
+def test_damaged_snapshot_file_is_named_and_hides_no_other_backup(
+    volume, good, length, release, monkeypatch
+):
+    if release == "0.20":
+        imitate_restic_0_20(volume.directory, monkeypatch)
     volume.use(volume.access, cache_dir=volume.directory / "cache")
     target, newest = volume.target, volume.back_up()
     (path := volume.repository / "snapshots" / newest.id).write_bytes(bytes(length))

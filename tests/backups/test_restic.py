@@ -75,6 +75,36 @@ def test_failed_listing_is_not_an_empty_one(install):
         target.volumes()
 
 
+def failing_to_load(install, tmp_path, failures):
+    """Returns a target with eight snapshots, of which restic 0.20 fails to load some."""
+    ids = " ".join(str(number) * 64 for number in range(8))
+    cases = "".join(f"*{str(number) * 64}*) {failure};; " for number, failure in failures.items())
+    (tmp_path / "ids").write_text(ids.replace(" ", "\n"))
+    return install(f"""
+        case "$*" in *"list snapshots"*) cat {tmp_path}/ids; exit;; esac
+        case "$*" in *--no-lock) set -- {ids};; esac
+        case "$*" in {cases} *) echo [];; esac
+    """)
+
+
+def test_listing_names_each_snapshot_that_restic_cannot_load(install, tmp_path):
+    failures = {
+        0: says("ciphertext verification failed"),
+        3: says("open: permission denied"),
+        6: f"sed -i /^6/d {tmp_path}/ids; {says('no matching ID found')}",
+    }
+    target = failing_to_load(install, tmp_path, failures)
+    assert target.volumes() == {}
+    (damage,) = target.catalog_damage("nas")
+    assert [number for number in range(8) if str(number) * 64 in damage.message] == [0, 3]
+
+
+def test_outage_during_a_listing_is_not_taken_for_damage(install, tmp_path):
+    failures = {0: says("ciphertext verification failed"), 5: says("connection refused")}
+    with pytest.raises(VastskyError, match="is unreachable"):
+        failing_to_load(install, tmp_path, failures).volumes()
+
+
 def test_verification_without_a_result_fails(install):
     with pytest.raises(DeviceError, match="did not complete"):
         install("exit 0").verify(VOLUME_ID)

@@ -192,6 +192,13 @@ def may_be_about_locking(error: VastskyError) -> bool:
     return run.is_about_locking or not (run.is_specific or run.requests or is_about_data)
 
 
+def is_about_one_file(error: VastskyError) -> bool:
+    """Whether one damaged, forbidden or removed file can explain that restic has failed."""
+    is_about_data = isinstance(error, DamagedError | NotWritableError | NotFoundError)
+    has_run = isinstance(error.__cause__, _RunError)
+    return has_run and is_about_data and not isinstance(error, NoRepositoryError)
+
+
 def may_be_full(error: VastskyError) -> bool:
     """Whether the target is full, or refused a pack file for any reason."""
     refused = isinstance(run := error.__cause__, _RunError) and ("Save", "data") in run.requests

@@ -21,6 +21,7 @@ from vastskyd.backups.failures import (
     DamagedLockError,
     explain,
     is_about_locking,
+    is_about_one_file,
     may_be_about_locking,
 )
 from vastskyd.backups.folder import hold, on_folder
@@ -141,13 +142,47 @@ class Repository:
 
     def snapshots(self, *ids: str) -> tuple[list[Snapshot], list[str]]:
         """Returns the snapshots, and the paths below the target of those that cannot be read."""
+        try:
+            return self._list_snapshots(ids)
+        except VastskyError as error:
+            if not is_about_one_file(error):
+                raise
+            # Since 0.20, restic lists nothing if it cannot load one file (runSnapshots).
+            present = self.ids("snapshots")
+        found, failed = self._list_in_halves(sorted(present.intersection(ids) if ids else present))
+        if failed:  # unless another operation has just removed the file
+            failed = sorted(set(failed) & {self._path_of(each) for each in self.ids("snapshots")})
+        return found, failed
+
+    def _list_in_halves(self, ids: Sequence[str]) -> tuple[list[Snapshot], list[str]]:
+        """Isolates the files that restic cannot load, in fewer than two runs per file."""
+        found: list[Snapshot] = []
+        failed: list[str] = []
+        for half in filter(None, (ids[: len(ids) // 2], ids[len(ids) // 2 :])):
+            try:
+                snapshots, unreadable = self._list_snapshots(half)
+            except VastskyError as error:
+                if not is_about_one_file(error):
+                    raise
+                is_single = len(half) == 1
+                snapshots, unreadable = (
+                    ([], [self._path_of(half[0])]) if is_single else self._list_in_halves(half)
+                )
+            found += snapshots
+            failed += unreadable
+        return found, failed
+
+    def _path_of(self, snapshot: str) -> str:
+        return f"{self._name}/snapshots/{snapshot}"
+
+    def _list_snapshots(self, ids: Sequence[str]) -> tuple[list[Snapshot], list[str]]:
         with self.start("snapshots", "--json", "--no-lock", *ids) as process:
             output = read_all(process, OUTPUT_MAX_BYTES)
             # restic reports success with an empty list in this case (cmd/restic/find.go).
             if any(line.startswith("could not load snapshots") for line in process.messages):
                 raise explain(self._access, 1, process.messages)
         skipped = sorted(found[1] for found in map(_SKIPPED.match, process.messages) if found)
-        return decode_snapshots(output), [f"{self._name}/snapshots/{each}" for each in skipped]
+        return decode_snapshots(output), [self._path_of(each) for each in skipped]
 
     def locking[T](self, action: Callable[[], T]) -> T:
         """Runs an action that locks the repository, removing stale and damaged locks if they
