@@ -28,9 +28,12 @@ from vastskyd.model.errors import (
 
 @pytest.fixture
 def install(tmp_path, monkeypatch):
-    def script(commands, version="0.18.0", **options):
+    def script(commands, version="0.18.0", feature="", **options):
         path = tmp_path / "restic"
-        path.write_text(f'#!/bin/sh\n[ "$1" != version ] || exec echo restic {version}\n{commands}')
+        path.write_text(
+            f'#!/bin/sh\n[ "$1" != version ] || exec echo restic {version}\n'
+            f'[ "$1" != features ] || exec echo {feature} alpha false\n{commands}'
+        )
         path.chmod(0o755)
         monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
         return Target(BackupAccess(url=str(tmp_path), password=PASSWORD), **options)
@@ -47,6 +50,16 @@ def test_missing_restic_is_named(tmp_path, monkeypatch):
 def test_old_restic_is_refused(install):
     with pytest.raises(DeviceError, match=r"0\.18 or later, and .* is version 0\.14"):
         install("exit 1", version="0.14.0").check()
+
+
+@pytest.mark.parametrize(
+    ("feature", "enabled"),
+    [("device-id-for-hardlinks", "device-id-for-hardlinks"), ("s3-restore", "")],
+)
+def test_device_numbers_are_ignored_in_any_release_that_can(install, tmp_path, feature, enabled):
+    commands = f'printf %s "$RESTIC_FEATURES" > {tmp_path}/enabled; echo []'
+    install(commands, version="0.20.0", feature=feature).check()
+    assert (tmp_path / "enabled").read_text() == enabled
 
 
 def test_restic_does_not_inherit_its_settings_from_the_environment(install, monkeypatch):

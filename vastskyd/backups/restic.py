@@ -45,6 +45,7 @@ _LOCKS_MAX: Final = 64
 _LOCK_LIFETIME: Final = timedelta(minutes=30)
 _INHERITED: Final = ("PATH", "TMPDIR", "SSL_CERT_FILE", "SSL_CERT_DIR", "GOMAXPROCS")
 _PROXIES: Final = ("http_proxy", "https_proxy", "no_proxy", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY")
+_IGNORE_DEVICES: Final = "device-id-for-hardlinks"
 _OWN_FILES: Final = "/proc/self/fd"
 # Unless another operation has just removed the file.
 _SKIPPED: Final = re.compile(r'Ignoring "([0-9a-f]{64})": (?!.*(does not exist|no such file))')
@@ -97,7 +98,7 @@ class Repository:
     ) -> Iterator[Process]:
         """Starts a command. It is stopped when the context exits or the calling thread dies."""
         self._limits.check_cancelled()
-        program, version = find_restic()
+        program, features = find_restic()
         # restic would hand the terminal to ssh. Otherwise a new session is avoided, because the
         # kernel schedules it as a group of its own, regardless of the caller's priority.
         uses_ssh = target_kind(self._access.url) == "sftp"
@@ -106,7 +107,7 @@ class Repository:
             opening = partial(hold, needs_catalog=arguments[0] == "init")
             folder = on_folder(self._access, self._limits, opening)
             location = self._access.url.rstrip("/") if folder is None else files.inherit(folder)
-            options, environment = self._settings(files, version, location)
+            options, environment = self._settings(files, features, location)
             # restic often exits before it has passed on why ssh failed (startClient in
             # internal/backend/sftp/sftp.go).
             ssh_log = files.secret("") if uses_ssh else os.devnull
@@ -254,7 +255,7 @@ class Repository:
         return sandbox.prepare(files, filter(None, readable), filter(None, writable))
 
     def _settings(
-        self, files: _Files, version: tuple[int, int], location: str
+        self, files: _Files, features: frozenset[str], location: str
     ) -> tuple[list[str], dict[str, str]]:
         """Returns restic's options and environment. No secret is an argument or a file on disk."""
         access = self._access
@@ -270,9 +271,9 @@ class Repository:
             "RESTIC_REST_PASSWORD": access.rest_password,
         }
         # Each mount has a new device number, which would make restic store all directories again.
-        # It rejects unknown features, so this one is set only for releases known to have it.
-        if version <= (0, 19):
-            environment["RESTIC_FEATURES"] = "device-id-for-hardlinks"
+        # It rejects unknown features.
+        if _IGNORE_DEVICES in features:
+            environment["RESTIC_FEATURES"] = _IGNORE_DEVICES
         options = ["--no-cache"]
         if self._cache_dir is not None:
             options = [f"--cache-dir={self._cache_dir.absolute()}", "--cleanup-cache"]
@@ -323,21 +324,30 @@ def read_lines(process: Process) -> Iterator[bytes]:
             reader.detach()
 
 
-def find_restic() -> tuple[str, tuple[int, int]]:
-    """Returns restic's path and version."""
+def find_restic() -> tuple[str, frozenset[str]]:
+    """Returns the path of a supported restic, and the names of its feature flags."""
     program = shutil.which("restic")
     if program is None:
         raise DeviceError("backups need restic", hint="install the package restic on this host")
-    return program, _version(program)
+    return program, _features(program)
 
 
 @cache
-def _version(program: str) -> tuple[int, int]:
+def _features(program: str) -> frozenset[str]:
+    _check_version(program)
+    return frozenset(re.findall(r"(?m)^[a-z0-9-]+", _ask(program, "features")))
+
+
+def _ask(program: str, command: str) -> str:
     try:
-        done = subprocess.run([program, "version"], capture_output=True, timeout=120, check=False)
+        done = subprocess.run([program, command], capture_output=True, timeout=120, check=False)
     except (OSError, subprocess.TimeoutExpired) as error:
         raise DeviceError(f"cannot run {program}: {error}", hint="reinstall restic") from None
-    found = re.match(rb"restic (\d+)\.(\d+)", done.stdout)
+    return done.stdout.decode(errors="replace")
+
+
+def _check_version(program: str) -> None:
+    found = re.match(r"restic (\d+)\.(\d+)", _ask(program, "version"))
     version = (int(found[1]), int(found[2])) if found else (0, 0)
     if version < VERSION_MIN:
         raise DeviceError(
@@ -346,7 +356,6 @@ def _version(program: str) -> tuple[int, int]:
             ),
             hint="install a newer restic, such as that of Debian 13",
         )
-    return version
 
 
 def _would_signal_stranger(lock: _Lock) -> bool:
