@@ -1,6 +1,11 @@
 """Checks the manager's database file when it is missing, damaged or replaced."""
 
+import os
+import shutil
 import sqlite3
+from collections.abc import Callable
+from contextlib import closing
+from itertools import groupby
 from pathlib import Path
 
 import pytest
@@ -122,6 +127,39 @@ def test_leftover_of_an_interrupted_replace_is_ignored(path: Path) -> None:
     assert database.open().load() == {"k": {"a": b"new", "b": b"too"}}
     database.close()
     assert sorted(p.name for p in path.parent.iterdir()) == ["manager.db", "manager.db.lock"]
+
+
+@pytest.mark.parametrize("is_closed", [False, True])
+def test_crash_during_a_replacement_leaves_the_old_or_the_new_records(
+    path: Path, is_closed: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A copy of the directory before each of its changes stands for a crash at that point."""
+    (state := path.parent / "state").mkdir()
+    database, images = SqliteDatabaseFile(state / path.name), list[Path]()
+    make(state / path.name)
+    reader = sqlite3.connect(state / path.name)
+    if not is_closed:  # the last commit stays in the log
+        reader.execute("SELECT * FROM record").fetchall()
+    database.open().commit((("k", "a", b"late"),), ())
+
+    def after_a_copy(change: Callable[..., object]) -> Callable[..., object]:
+        def copy_and_change(*arguments: object) -> object:
+            images.append(shutil.copytree(state, path.parent / str(len(images))))
+            return change(*arguments)
+
+        return copy_and_change
+
+    with monkeypatch.context() as patch:
+        for name in ("rename", "link", "unlink"):
+            patch.setattr(os, name, after_a_copy(getattr(os, name)))
+        database.replace(NEW, NOW_S)
+    reader.close()
+    found = []
+    for image in images:
+        with closing(SqliteDatabaseFile(image / path.name)) as restarted:
+            found.append(restarted.open().load()["k"]["a"])
+        assert not list(image.glob("*.ready"))
+    assert [value for value, _ in groupby(found)] == [b"late", b"new"]
 
 
 def test_access_file_is_private_and_outlives_the_database(path: Path) -> None:

@@ -53,6 +53,10 @@ class ManagerStorage:
             run,
         )
         self._file = SqliteDatabaseFile(bootstrap.database(config))
+        try:  # what follows depends on whether the database exists
+            self._file.finish_replacement()
+        except VastskyError as error:
+            log.warning("%s", error.message)
         write_ca = partial(write_files, bootstrap.ca_directory(config))
         self._pair_files = LocalPairFiles(
             config.state_path, config.runtime_path, self._file, write_ca

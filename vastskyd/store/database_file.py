@@ -28,6 +28,8 @@ _ACCESS: Final = "access.json"
 _LOG = "-wal"
 _INDEX = "-shm"
 _NEW = ".new"
+# A complete new database, for which the old one is being archived.
+_READY = ".ready"
 
 
 class SqliteDatabaseFile:
@@ -35,6 +37,7 @@ class SqliteDatabaseFile:
         self._path = path
         self._log = _beside(path, _LOG)
         self._index = _beside(path, _INDEX)
+        self._ready = _beside(path, _READY)
         self._store: SqliteStore | None = None
 
     def open(self) -> "SqliteStore":
@@ -42,6 +45,7 @@ class SqliteDatabaseFile:
         from vastskyd.store.sqlite import SqliteStore  # noqa: PLC0415 - see above
 
         self.close()
+        self.finish_replacement()
         if not self._path.exists():
             raise NotFoundError(
                 f"{self._path} is missing",
@@ -121,35 +125,54 @@ class SqliteDatabaseFile:
 
     def replace(self, puts: "Records", now_s: float) -> str:
         """Archives the database and puts a new one with these records in its place. Returns the
-        path of the archived database, or "". After a crash, the database is the old one, the new
-        one or missing."""
+        path of the archived database, or "". After a crash, `finish_replacement` leaves the old
+        database or the new one."""
         from vastskyd.store.new_database import write_database  # noqa: PLC0415
 
-        new = self._path.with_name(self._path.name + _NEW)
+        self.finish_replacement()
+        new = _beside(self._path, _NEW)
         try:
             remove_database(new)
             write_database(new, puts)
+            new.rename(self._ready)
+            sync_directory(self._path.parent)
             archived = self.archive(now_s)
-            self._install(new, archived)
-            self._path.with_name(RESTORED).unlink(missing_ok=True)
+            self._install(archived)
         except OSError as error:
             raise DeviceError(f"{self._path} cannot be created: {error.strerror}") from error
         finally:
             with contextlib.suppress(OSError):
                 remove_database(new)
+                if self._path.exists():
+                    self._ready.unlink(missing_ok=True)
         return archived
 
-    def _install(self, new: Path, archived: str) -> None:
+    def finish_replacement(self) -> None:
+        """Completes an interrupted `replace` if the old database is gone, or else undoes it."""
+        try:
+            if self._ready.exists() and self._path.exists():
+                self._ready.unlink()
+                sync_directory(self._path.parent)
+            elif self._ready.exists():
+                self._install("")
+        except OSError as error:
+            raise DeviceError(
+                f"the interrupted replacement of {self._path} cannot be finished: {error.strerror}",
+                hint="check `journalctl -k` for disk errors, then `systemctl restart vastskyd`",
+            ) from error
+
+    def _install(self, archived: str) -> None:
         # SQLite would apply a log that was left by a crash to the new database.
         self._log.unlink(missing_ok=True)
         self._index.unlink(missing_ok=True)
         try:
-            new.rename(self._path)
+            self._ready.rename(self._path)
             sync_directory(self._path.parent)
         except OSError:
             if archived and not self._path.exists():
                 self._restore(Path(archived))
             raise
+        self._path.with_name(RESTORED).unlink(missing_ok=True)
 
     def _restore(self, archived: Path) -> None:
         log = _beside(archived, _LOG)
