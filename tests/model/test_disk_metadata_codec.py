@@ -10,6 +10,8 @@ from hypothesis import strategies as st
 from tests.model.metadata_fixtures import LEG, SMALL, largest, parity_slot, sealed
 from tests.model.strategies import descriptions
 from vastskyd.model.ages import signed
+from vastskyd.model.cluster.backups import Origin
+from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.parity import JOURNAL_INDEXES, Parity
 from vastskyd.model.cluster.pools import SNAPSHOTS_MAX, Pool, PoolStep, Snapshot, StepKind
@@ -205,6 +207,39 @@ def test_sealed_settings_are_left_out_where_they_do_not_fit() -> None:
     bare = largest(EXTENTS_MAX)
     extents = tuple(msgspec.structs.replace(each, sealed=bytes(4000)) for each in bare.extents)
     full = msgspec.structs.replace(bare, extents=extents)
+    assert len(decode(encode(full, 1))[0].extents) == EXTENTS_MAX
+    assert unstored_settings(full)
+
+
+def _disk_with(settings: list[VolumeSettings], sealed_bytes: int = 0) -> DiskDescription:
+    bare = largest(len(settings))
+    extents = (
+        msgspec.structs.replace(extent, settings=each, sealed=bytes(sealed_bytes))
+        for extent, each in zip(bare.extents, settings, strict=True)
+    )
+    return msgspec.structs.replace(bare, extents=tuple(extents))
+
+
+@pytest.mark.parametrize("sealed_bytes", [0, 4000])
+@pytest.mark.parametrize(
+    "marked",
+    [
+        VolumeSettings(labels=(INCOMPLETE_IMPORT, "a" * 5000)),
+        VolumeSettings(labels=("a" * 5000,), origin=Origin(target="nas", volume_id="1" * 24)),
+    ],
+    ids=["import", "restore"],
+)
+def test_full_disk_keeps_the_settings_of_an_incomplete_volume(
+    marked: VolumeSettings, sealed_bytes: int
+) -> None:
+    others = [VolumeSettings(labels=("a" * 4000,))] * (EXTENTS_MAX - 1)
+    full = _disk_with([marked, *others], sealed_bytes)
+    first, second, *_ = decode(encode(full, 1))[0].extents
+    assert (first, second.settings) == (full.extents[0], None)
+
+
+def test_disk_that_is_full_of_incomplete_volumes_can_still_be_updated() -> None:
+    full = _disk_with([VolumeSettings(labels=(INCOMPLETE_IMPORT, "a" * 4000))] * EXTENTS_MAX)
     assert len(decode(encode(full, 1))[0].extents) == EXTENTS_MAX
     assert unstored_settings(full)
 

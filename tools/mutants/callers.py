@@ -37,7 +37,7 @@ MUTANTS = (
         "secrets-are-not-sealed",
         "disk metadata contains secrets in clear",
         "vastskyd/manager/derived/desired_state.py",
-        ("segment.revision, settings), None", "segment.revision, settings), settings"),
+        ("segment.revision, settings), settings.marks()", "segment.revision, settings), settings"),
         f"{_STORAGE}::test_secrets_reach_storage_hosts_only_while_they_are_trusted",
     ),
     mutant(

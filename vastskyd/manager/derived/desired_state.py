@@ -151,7 +151,8 @@ def _recovery_metadata(
         return RecoveryMetadata(encryption=encryption, deleted=deleted)
     settings, sealed = None if segment.index else settings_of(volume), b""
     if settings and settings.grants_access and (key := context.records.the_cluster().sealing_key):
-        sealed, settings = seal(key, volume.id, segment.revision, settings), None
+        # A full disk must see which settings it may not omit.
+        sealed, settings = seal(key, volume.id, segment.revision, settings), settings.marks()
     has_parity = volume.journals or LAYOUTS[volume.layout].parity_legs
     return RecoveryMetadata(
         volume_name=volume.name,

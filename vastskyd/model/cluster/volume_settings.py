@@ -6,6 +6,7 @@ from typing import Any, Final
 
 import msgspec
 
+from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT
 from vastskyd.model.cluster.pools import SnapshotSchedule
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.cluster.uses import UseState
@@ -40,6 +41,11 @@ class VolumeSettings(_StoredFields):  # type: ignore[misc]
     def grants_access(self) -> bool:
         """Whether they name clients or contain secrets."""
         return self.serving is not None or self.store is not None
+
+    def marks(self) -> "VolumeSettings | None":
+        """Returns the part that says that a restore or an import may be unfinished, if any."""
+        labels = (INCOMPLETE_IMPORT,) if INCOMPLETE_IMPORT in self.labels else ()
+        return VolumeSettings(origin=self.origin, labels=labels) if self.origin or labels else None
 
 
 # The administrator's choices, which do not depend on the volume's data.

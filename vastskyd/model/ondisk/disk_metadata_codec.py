@@ -95,12 +95,14 @@ def _excess_bytes(description: DiskDescription) -> int:
 
 def _fitted(description: DiskDescription) -> DiskDescription:
     """Omits the zeroed ranges first. Omits settings before snapshots, because they can be entered
-    again after a rebuild."""
+    again after a rebuild. Those that mark a volume as incomplete go last: only a disk that could
+    not be updated at all would be worse than their loss."""
     description = _with_fewer_hosts(msgspec.structs.replace(description, zeroed=(), witnessed=()))
     fitted = _with_fewer_settings(description)
     if _excess_bytes(fitted) <= 0:
         return fitted
-    return _with_fewer_settings(_without_snapshots(description))
+    fitted = _with_fewer_settings(_without_snapshots(description))
+    return _with_fewer_settings(fitted, keeps_marks=False)
 
 
 def _with_fewer_hosts(description: DiskDescription) -> DiskDescription:
@@ -115,12 +117,16 @@ def _with_fewer_hosts(description: DiskDescription) -> DiskDescription:
     return msgspec.structs.replace(description, extents=tuple(extents))
 
 
-def _with_fewer_settings(description: DiskDescription) -> DiskDescription:
+def _with_fewer_settings(
+    description: DiskDescription, *, keeps_marks: bool = True
+) -> DiskDescription:
     """Omits the largest settings until the metadata fits."""
     extents, excess_bytes = list(description.extents), _excess_bytes(description)
-    sizes = [len(msgspec.msgpack.encode(each.sealed or each.settings)) for each in extents]
+    sizes = [len(each.sealed) + len(msgspec.msgpack.encode(each.settings)) for each in extents]
     for index in sorted(range(len(extents)), key=sizes.__getitem__, reverse=True):
-        if excess_bytes > 0 and (extents[index].sealed or extents[index].settings):
+        settings = extents[index].settings
+        is_kept = keeps_marks and settings is not None and settings.marks() is not None
+        if excess_bytes > 0 and (extents[index].sealed or settings) and not is_kept:
             excess_bytes -= sizes[index]
             extents[index] = msgspec.structs.replace(extents[index], settings=None, sealed=b"")
     return msgspec.structs.replace(description, extents=tuple(extents))
