@@ -157,10 +157,15 @@ async def test_the_records_may_be_lost_at_any_moment(cluster: SimCluster, after_
     await at_the_end(cluster, HEAD)
 
 
+def wide_cluster() -> SimCluster:
+    return SimCluster(31, APART | {f"s{n}": APART["s1"] for n in range(4, 11)})
+
+
+@pytest.mark.parametrize("head", ["running", "restarted", "none"])
 @pytest.mark.parametrize("recorded_legs", [1, 2])
-@simulated(lambda: SimCluster(31, APART | {f"s{n}": APART["s1"] for n in range(4, 11)}))
+@simulated(wide_cluster)
 async def test_records_are_lost_when_only_the_last_new_segment_is_on_disks(
-    cluster: SimCluster, recorded_legs: int
+    cluster: SimCluster, recorded_legs: int, head: str
 ) -> None:
     def hosts_of(segment: Segment) -> list[str]:
         return [cluster.state().disk_of(leg.extent).node for leg in segment.legs]
@@ -172,6 +177,8 @@ async def test_records_are_lost_when_only_the_last_new_segment_is_on_disks(
             return None if host in hosts_of(new[-1])[:recorded_legs] else Fault(FaultKind.CRASH)
 
     await attached(cluster, 2, HEAD)
+    if head == "none":
+        await cluster.detach()
     cluster.world.plan = OthersCrash()
     await cluster.start_job(GROW)
     first, last = map(hosts_of, cluster.state_of("v").growing)
@@ -179,10 +186,52 @@ async def test_records_are_lost_when_only_the_last_new_segment_is_on_disks(
     await asyncio.sleep(0.5)
     cluster.world.plan = NoFaults()
     await lose(cluster)
+    if head == "restarted":
+        cluster.world.power_cut(HEAD)
+        cluster.power_on(HEAD)
     assert not (await recover(cluster)).missing
     assert (await cluster.volume("v")).size_bytes == BEFORE
+    await cluster.attach(head=HEAD)
     await cluster.do(GROW)
     await at_the_end(cluster, HEAD)
+
+
+def first_hosts(cluster: SimCluster) -> set[str]:
+    state = cluster.state()
+    return {state.disk_of(leg.extent).node for leg in state.volume("v").segments[0].legs}
+
+
+@simulated(wide_cluster)
+async def test_new_segment_is_not_written_before_the_first_counts_it(cluster: SimCluster) -> None:
+    class FirstDisksAreLate:
+        def at(self, host: str, point: str, now_s: float) -> Fault | None:
+            is_late = point == "disks.write_slot" and host in hosts
+            return Fault(FaultKind.CRASH) if is_late else None
+
+    await cluster.create(size_bytes=8 * MIB)
+    await cluster.attach(head=HEAD)
+    hosts, cluster.world.plan = first_hosts(cluster), FirstDisksAreLate()
+    job = await cluster.start_job(requests.GrowVolume(volume="v", size_bytes=16 * MIB))
+    await cluster.until("it has grown", 10, lambda: len(cluster.state_of("v").segments) == 2)
+    await asyncio.sleep(5)
+    assert seen_bytes(cluster, HEAD) == 8 * MIB
+    cluster.world.plan = NoFaults()
+    assert (await cluster.job(job)).state is JobState.DONE
+    assert seen_bytes(cluster, HEAD) == 16 * MIB
+
+
+@simulated(wide_cluster)
+async def test_finished_growth_on_missing_hosts_is_not_omitted(cluster: SimCluster) -> None:
+    await attached(cluster, 2, HEAD)
+    await cluster.do(GROW)
+    await cluster.detach()
+    state = cluster.state()
+    hosts = {state.disk_of(leg.extent).node for leg in state.volume("v").segments[-1].legs}
+    await lose(cluster)
+    for host in hosts:
+        cluster.world.power_cut(host)
+    assert "no leg of segment" in " ".join((await recover(cluster, without=tuple(hosts))).missing)
+    assert (await cluster.volume("v")).size_bytes == AFTER
 
 
 @simulated(lambda: SimCluster(39, disk_bytes=256 * MIB))

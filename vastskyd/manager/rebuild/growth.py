@@ -7,6 +7,7 @@ from vastskyd.manager.state.cluster_state import Transaction
 from vastskyd.model.cluster.disks import ExtentState
 from vastskyd.model.cluster.records import Segment, Volume
 from vastskyd.model.protocol.host_inventory import StackInventory
+from vastskyd.model.state.quorum import recovery_set
 
 
 def without_unfinished_growth(
@@ -25,8 +26,13 @@ def without_unfinished_growth(
     parts = (*more, *(journal for _, journal in theirs))
     new = {leg.extent for segment in parts for leg in segment.legs}
     lacks_journal = any(not (journal.legs or each.initialised) for each, journal in theirs)
-    # A segment without legs may also be on missing hosts. Only a head knows that it was never used.
-    is_unused = stack is not None and all(each.index not in new_indexes for each in stack.segments)
+    if stack is not None:
+        is_unused = all(each.index not in new_indexes for each in stack.segments)
+    else:
+        # A segment without legs may also be on missing hosts. But none is written before an in-sync
+        # disk of segment 0 counts it (rules/legs/redundancy.py).
+        has_first = {f.record.id for f in found}.issuperset(recovery_set(segments[0]))
+        is_unused = has_first and not any(each.initialised and each.legs for each in more)
     has_gap = is_unused and not all(each.legs for each in more)
     if all(extent in records.extents for extent in new) and not (lacks_journal or has_gap):
         return segments

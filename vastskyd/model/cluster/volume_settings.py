@@ -102,15 +102,15 @@ def with_amendments(returned: Volume, known: Volume) -> Volume:
 
 
 def with_settings_revision(old: Volume, new: Volume) -> Volume:
-    """Returns the record that replaces `old`. If its name or settings differ, segment 0 gets a
-    higher revision. The caller's copy may predate such an increase."""
+    """Returns the record that replaces `old`. If its name or settings differ, or it has more
+    segments, segment 0 gets a higher revision. The caller's copy may predate such an increase."""
     if not (old.segments and new.segments):
         return new
     has_changed = new.name != old.name or settings_of(new) != settings_of(old)
     if has_changed and any(each.in_doubt for each in old.segments):
         changed = (name for name in _AMENDABLE if getattr(old, name) != getattr(new, name))
         new = msgspec.structs.replace(new, amended=tuple(sorted({*old.amended, *changed})))
-    revision = old.segments[0].revision + has_changed
+    revision = old.segments[0].revision + (has_changed or len(new.segments) > len(old.segments))
     if new.segments[0].revision >= revision:
         return new
     first = msgspec.structs.replace(new.segments[0], revision=revision)

@@ -83,6 +83,7 @@ def _follow_volume(
     context: PlanningContext, volume: Volume, status: VolumeStatus, *, current: bool
 ) -> None:
     by_index = {segment.index: segment for segment in status.segments}
+    first = volume.segments[0]
     for segment in volume.active_segments():
         reported = by_index.get(segment.index)
         if reported is None or not segment.legs:  # a database rebuild has not seen its disks
@@ -102,7 +103,8 @@ def _follow_volume(
             changes |= _legs_to_fail(context, segment, reported)
         active = active_legs(reported.legs)
         after = context.with_leg_states(segment, changes)
-        if reported.created and not segment.initialised and active.issuperset(after.in_sync()):
+        is_new = reported.created and not segment.initialised and active.issuperset(after.in_sync())
+        if is_new and _is_counted(context, first, segment):
             after = msgspec.structs.replace(after, initialised=True)
         if reported.created and segment.in_doubt and active.issuperset(recovery_set(after)):
             after = msgspec.structs.replace(after, in_doubt=False)
@@ -151,9 +153,19 @@ def _allowed_by_disks(
     """Returns the changes without legs that may not enter the in-sync set yet. A leg enters only
     after a disk of the set has recorded it as joining. So after a loss of the database the disks
     always name every leg that may be in the set."""
-    statuses = filter(None, (extent_status(context, extent) for extent in segment.in_sync()))
-    known = max((status.set_revision for status in statuses), default=0) >= segment.revision
+    known = _is_recorded(context, segment)
     return {e: s for e, s in changes.items() if known or s is not LegState.IN_SYNC}
+
+
+def _is_counted(context: PlanningContext, first: Segment, segment: Segment) -> bool:
+    """Returns whether a disk of the `first` segment has recorded that the volume has this one. It
+    is not written before, so that a database rebuild can omit the segments that none counts."""
+    return not segment.index or is_journal(segment.index) or _is_recorded(context, first)
+
+
+def _is_recorded(context: PlanningContext, segment: Segment) -> bool:
+    statuses = filter(None, (extent_status(context, extent) for extent in segment.in_sync()))
+    return max((status.set_revision for status in statuses), default=0) >= segment.revision
 
 
 def _report_changes(
