@@ -21,7 +21,7 @@ from vastskyd.model.cluster.pools import Replacement
 from vastskyd.model.cluster.records import AttachmentState
 from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.errors import BusyError, ConflictError, DeniedError, VastskyError
-from vastskyd.model.ids import JobId, VolumeId
+from vastskyd.model.ids import ExtentId, JobId, VolumeId
 
 OTHER_ID = VolumeId("b" * 24)
 STANDBY = Origin(target="nas", volume_id=OTHER_ID, backup="v@1")
@@ -53,6 +53,12 @@ def lose(context: PlanningContext) -> None:
     change(context, segments=(replace(segment, legs=(), in_doubt=True),))
 
 
+def miss_disk(context: PlanningContext) -> None:
+    (segment,) = context.records.volumes[VOLUME].segments
+    missed = replace(segment.legs[0], extent=ExtentId("e" * 16))
+    change(context, segments=(replace(segment, legs=(*segment.legs, missed), in_doubt=True),))
+
+
 STATES: dict[str, Callable[[PlanningContext], None]] = {
     "restoring": lambda context: change(context, restoring=True),
     "standby": lambda context: change(context, origin=STANDBY),
@@ -64,7 +70,8 @@ STATES: dict[str, Callable[[PlanningContext], None]] = {
     "replacement": lambda context: change(context, replaces=Replacement(source=OTHER_ID, name="o")),
     "deleted": lambda context: change(context, deleting=True),
     "importing": lambda context: change(context, labels=(INCOMPLETE_IMPORT,)),
-    "waiting": lose,
+    "lost": lose,
+    "waiting": miss_disk,
     "protected": lambda context: change(context, protected=True),
 }
 
@@ -104,8 +111,14 @@ NEED_CONTENTS = """
 NEED_ALL_DISKS = """
     clone_volume compact_volume create_backup create_snapshot create_snapshot_group delete_snapshot
     grow_volume roll_back_volume salvage_volume
+    add_share_user remove_share_user serve_mount serve_volume set_for_guest set_labels
+    set_local_copy set_share set_share_password set_shared set_snapshot_schedule set_standby
+    set_volume_cache set_volume_class share_volume
 """
 """The requests that a volume refuses while it waits for disks after a recovery."""
+
+MAKE_WAY = "rename_volume set_follow stop_serving unshare_volume"
+"""The requests that it also refuses, unless it is lost."""
 
 WITHOUT_VOLUMES = """
     create_policy delete_policy
@@ -159,7 +172,8 @@ def test_every_request_is_classified() -> None:
     for name in CHANGES.keys() - NEED_CONTENTS.split():
         expected[name] = expected[name] | {"importing"}
     for name in CHANGES.keys() - NEED_ALL_DISKS.split():
-        expected[name] = expected[name] | {"waiting"}
+        expected[name] = expected[name] | {"lost"}
+        expected[name] |= set() if name in MAKE_WAY.split() else {"waiting"}
     found = {name: {each for each in STATES if not refusal(each, name)} for name in CHANGES}
     assert found == expected
 

@@ -65,6 +65,10 @@ def test_previous_release_py_describes_the_last_recorded_release() -> None:
     }
 
 
+IGNORED = {"Volume": ("amended",)}
+"""Members that a release has stored, and that are skipped when the record is read."""
+
+
 @pytest.mark.parametrize("version", RELEASES)
 def test_stored_records_keep_their_members_and_new_ones_have_defaults(version: str) -> None:
     released = sample(version, "records")
@@ -73,7 +77,9 @@ def test_stored_records_keep_their_members_and_new_ones_have_defaults(version: s
     assert len(known) > 20
     for kind in known:
         before, fields = released[name_in(version, kind)], msgspec.structs.fields(kind)
-        assert set(before) <= set(kind.__struct_encode_fields__), kind
+        assert set(before) <= {*kind.__struct_encode_fields__, *IGNORED.get(kind.__name__, ())}, (
+            kind
+        )
         assert not [f.name for f in fields if f.required and f.encode_name not in before], kind
         if kind.__struct_config__.array_like:
             assert [f.encode_name for f in fields[: len(before)]] == before, kind

@@ -351,7 +351,7 @@ async def test_host_returns_without_its_disk(cluster):
 @pytest.mark.default_cases("partly")
 @pytest.mark.parametrize("lost", ["entirely", "partly"])
 @simulated(three_hosts)
-async def test_lost_volume_keeps_its_hosts_and_its_changes(cluster, lost):
+async def test_lost_volume_keeps_its_hosts_and_its_new_name(cluster, lost):
     await written(cluster, "n2", without="n1")
     if lost == "partly":
         await cluster.do(requests.GrowVolume(volume="v", size_bytes=16 * MIB))
@@ -368,11 +368,10 @@ async def test_lost_volume_keeps_its_hosts_and_its_changes(cluster, lost):
         with pytest.raises(BusyError, match="may hold data of v"):
             await cluster.ask(requests.RetireDisk(disk=disk.id))
     await cluster.ask(requests.RenameVolume(volume="v", name="w"))
-    await cluster.ask(requests.SetLabels(volume="w", add=("state=lost",), remove=()))
+    with pytest.raises(ConflictError, match="is waiting for disks"):
+        await cluster.ask(requests.SetLabels(volume="w", add=("state=lost",), remove=()))
     cluster.power_on("n2")
     await rejoined(cluster, "n2")
     cluster.power_on("n3")
     await become_whole(cluster)
-    assert [(v.name, v.labels) for v in cluster.state().volumes.values()] == [
-        ("w", ("state=lost",))
-    ]
+    assert [each.name for each in cluster.state().volumes.values()] == ["w"]

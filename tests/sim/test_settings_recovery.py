@@ -130,6 +130,7 @@ async def test_smb_is_off_if_a_missing_disk_may_have_newer_users(
         await cluster.ask(requests.BeginRecovery())
         await recover(cluster)
     else:
+        await cluster.attach("docs", "h1", force=True)
         await cluster.do(requests.RemoveShareUser(volume="docs", user="bob"))
         await cluster.do(requests.SetShare(volume="docs", smb=True))
     share = cluster.state_of("docs").serving.share

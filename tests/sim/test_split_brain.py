@@ -369,27 +369,3 @@ async def test_volume_that_the_other_side_has_compacted_has_a_split_brain(cluste
     assert {each.name for each in cluster.state().volumes.values()} == {"v", name}
     assert (cluster.state_of("v").repository, heads_of(cluster)) == (first, ["n3"])
     assert await read(cluster, "n3") == {2}
-
-
-@simulated(three_hosts)
-async def test_changes_after_the_recovery_outlast_a_later_record_of_the_old_side(cluster):
-    await written(cluster, "n1", copies=3)
-    await cluster.ask(
-        requests.ServeVolume(volume="v", initiators=(IQN, IQN + "x"), address=ADDRESS)
-    )
-    await copied(cluster, "n3")
-    cluster.world.partition("n3")
-    await write(cluster, "n1", 2)
-    await cluster.ask(requests.SetLabels(volume="v", add=("side=old",), remove=()))
-    await cluster.detach()
-    await cluster.attach(head="n2")
-    power_cut(cluster, "n1", "n2")
-    await recover_on(cluster, "n3")
-    await cluster.ask(requests.ServeVolume(volume="v", initiators=(IQN,), address=ADDRESS))
-    await cluster.ask(requests.RenameVolume(volume="v", name="w"))
-    cluster.world.heal()
-    for host in ("n1", "n2"):
-        cluster.power_on(host)
-        await rejoined(cluster, host)
-    (volume,) = cluster.state().volumes.values()
-    assert (volume.name, volume.serving.initiators, volume.labels) == ("w", (IQN,), ("side=old",))

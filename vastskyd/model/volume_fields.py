@@ -95,7 +95,6 @@ VOLUME_FIELDS: Final = {
     "applied": VolumeField(Kept.ALWAYS),
     "split_from": VolumeField(Kept.NEVER, stored=True),
     "forked": VolumeField(Kept.NEVER),
-    "amended": VolumeField(Kept.NEVER),
     "remount": VolumeField(Kept.NEVER),
     "follows": VolumeField(Kept.ALWAYS, stored=True),
     "copy_of": VolumeField(Kept.COMPACTED, stored=True),

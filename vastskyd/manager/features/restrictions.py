@@ -13,7 +13,7 @@ from vastskyd.manager.features.reclaim import compaction
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.extension import Extension
 from vastskyd.manager.state.groups.members import destination_of, followers_of
-from vastskyd.manager.state.lost_legs import waiting_error
+from vastskyd.manager.state.lost_legs import waiting_error, was_not_found
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.model.api import requests as r
 from vastskyd.model.api.classification import Subject, class_of, covers_followers
@@ -136,6 +136,34 @@ def _ignores_contents(request: r.ChangeRequest) -> bool:
     return not isinstance(request, (*copying, r.ServeMount, r.ServeVolume, r.ShareVolume))
 
 
+def _leaves_record_alone(request: r.ChangeRequest) -> bool:
+    """Returning disks replace the record of a waiting volume, which would undo other requests."""
+    if isinstance(request, r.SetProtected):
+        return not request.protected
+    of_data = (
+        r.CloneVolume, r.CompactVolume, r.CreateBackup, r.CreateSnapshot, r.CreateSnapshotGroup,
+        r.DeleteSnapshot, r.GrowVolume, r.RollBackVolume, r.SalvageVolume,
+    )  # fmt: skip
+    of_settings = (
+        r.AddShareUser, r.RemoveShareUser, r.ServeMount, r.ServeVolume, r.SetFollow, r.SetForGuest,
+        r.SetLabels, r.SetLocalCopy, r.SetShare, r.SetShared, r.SetSharePassword,
+        r.SetSnapshotSchedule, r.SetStandby, r.SetVolumeCache, r.SetVolumeClass, r.ShareVolume,
+    )  # fmt: skip
+    return _frees_its_place(request) or not isinstance(request, (*of_data, *of_settings))
+
+
+def _frees_its_place(request: r.ChangeRequest) -> bool:
+    """Returns whether the request releases a name, a service or a group for another volume."""
+    if isinstance(request, r.SetFollow):
+        return not request.main
+    return isinstance(request, r.RenameVolume | r.StopServing | r.UnshareVolume)
+
+
+def _waiting_with_data(context: PlanningContext, volume: Volume) -> ConflictError | None:
+    """No attach ends the wait of a lost volume, so it must be able to make way for its backup."""
+    return None if was_not_found(context.records, volume) else waiting_error(context, volume)
+
+
 RESTRICTIONS: Final = (
     Restriction(backups.being_restored, _only(r.VerifyBackups)),
     Restriction(
@@ -163,13 +191,8 @@ RESTRICTIONS: Final = (
     ),
     Restriction(_deleted, _concerns_remaining_data),
     Restriction(_incomplete, _ignores_contents),
-    Restriction(
-        waiting_error,
-        _all_but(
-            r.CloneVolume, r.CompactVolume, r.CreateBackup, r.CreateSnapshot, r.CreateSnapshotGroup,
-            r.DeleteSnapshot, r.GrowVolume, r.RollBackVolume, r.SalvageVolume,
-        ),
-    ),
+    Restriction(waiting_error, _leaves_record_alone),
+    Restriction(_waiting_with_data, lambda request: not _frees_its_place(request)),
 )  # fmt: skip
 """The first row that refuses a request determines the error."""
 

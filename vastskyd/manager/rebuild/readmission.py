@@ -43,7 +43,6 @@ from vastskyd.model.cluster.histories import ForcedAttach, has_diverged
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.network import free_export_port
 from vastskyd.model.cluster.records import AttachmentState, Leg, LegState, Segment, Volume
-from vastskyd.model.cluster.volume_settings import with_amendments
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import DiskId, NodeId, VolumeId
 from vastskyd.model.ondisk.disk_metadata import DiskDescription, ExtentRecord, ExtentRecordState
@@ -146,12 +145,11 @@ class _Readmission:
         former = {each: records.volumes[each] for each in taken if each in records.volumes}
         for volume in former.values():  # first all of them, because they may exchange their names
             records.delete(volume)
-            taken[volume.id] = with_amendments(taken[volume.id], volume)
         for volume in taken.values():
             self._take(volume, former.get(volume.id))
         move_clones(records)
         for each in taken:
-            self._report(records.volumes[each], is_new=each not in former)
+            self._report(records.volumes[each], former.get(each))
         self._undelete(taken.keys() - former.keys())
         for each in sorted(self._affected.difference(taken) & records.volumes.keys()):
             for segment in records.volumes[each].active_segments():
@@ -359,7 +357,8 @@ class _Readmission:
         epoch = max(found, old.foreign_epoch if old else 0)
         return epoch if epoch > volume.epoch else 0
 
-    def _report(self, volume: Volume, *, is_new: bool) -> None:
+    def _report(self, volume: Volume, old: Volume | None) -> None:
+        is_new = old is None
         context, found = self._context, self._rebuilt.volumes[volume.id]
         if is_new and (problem := split_brain(self._records, volume)):
             context.event(Severity.ERROR, "split-brain", volume.split_from, problem)
@@ -367,8 +366,12 @@ class _Readmission:
         # The notes on other volumes are void, because their heads were not asked.
         names = {volume.name, found.name, (found.store or found).name}
         notes = [note for note in self._notes if names & {*re.split(r"[ ,:;`]", note)}]
-        if volume.name != found.name and "name" not in volume.amended:
+        if volume.name != found.name:
             notes.append(f"its name {found.name} is in use")
+        elif old and old.name != volume.name:
+            notes.append(f"it is no longer named {old.name}")
+        if old and volume.serving and not old.serving:
+            notes.append("it has the service that these disks record")
         if volume.store and found.store and volume.store.name != found.store.name:
             notes.append(f"its object store is now named {volume.store.name}")
         what = "added" if is_new else "updated"
@@ -487,9 +490,8 @@ class _Examination(_Readmission):
             if not is_waiting(self._context, old):
                 return
             records.delete(old)
-            second = with_amendments(second, old)
         self._take(second, old)
-        self._report(records.volumes[second.id], is_new=old is None)
+        self._report(records.volumes[second.id], old)
         first, taken = records.volumes.get(self._forced.volume), {e.extent for e in _legs(second)}
         for segment in first.active_segments() if first else ():
             legs = (_vacated(leg) if leg.extent in taken else leg for leg in segment.legs)

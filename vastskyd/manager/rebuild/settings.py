@@ -11,7 +11,6 @@ from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.extension import Evidence, Extension, Recovered
 from vastskyd.manager.state.identities import claimants, owner_of
-from vastskyd.manager.state.leg_status import may_be_outdated
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.cluster.volume_settings import VolumeSettings, settings_of
@@ -73,12 +72,6 @@ def newest_name(source: RebuildInput, volume: VolumeId, found: tuple[LocatedExte
     records.sort(key=lambda each: (not each.segment, each.set_revision, each.id), reverse=True)
     names = (each.volume_name for each in records if each.volume_name)
     return next(names, volume if before is None else before.name)
-
-
-def amendments(earlier: ClusterState, volume: VolumeId) -> tuple[str, ...]:
-    """Returns `Volume.amended`, which outlasts a rebuild only if the volume was still waiting."""
-    before = earlier.volumes.get(volume)
-    return before.amended if before and may_be_outdated(earlier, before) else ()
 
 
 def settle_identities(records: Transaction) -> Iterator[str]:

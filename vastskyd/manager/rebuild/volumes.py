@@ -55,7 +55,6 @@ from vastskyd.manager.rebuild.parity import (
 )
 from vastskyd.manager.rebuild.pools import keep_unproven, newest_pool
 from vastskyd.manager.rebuild.settings import (
-    amendments,
     newest_name,
     settle_identities,
     settle_services,
@@ -157,7 +156,6 @@ class _Rebuilding:
         self._blocked += self._extents.release_unused()
         self._list_missing()
         for each in list(self._transaction.volumes.values()):
-            self._transaction.update(each, amended=amendments(self._source.before, each.id))
             if problem := split_brain(self._transaction, each):
                 self._notes.append(problem)
         return Rebuilt(

@@ -459,8 +459,6 @@ class Volume(SparseRecord):
     forked: tuple[tuple[int, int], ...] = ()
     """While it waits for disks that a recovery has missed: each segment's index, and the last of
     its revisions that can be compared with theirs."""
-    amended: tuple[str, ...] = ()
-    """The fields that were changed while it was in doubt after the last recovery."""
     remount: Remount | None = None
     follows: VolumeId = VolumeId("")
     """The identity of its main volume (manager/state/groups/members.py)."""

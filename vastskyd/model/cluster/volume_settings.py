@@ -48,11 +48,6 @@ class VolumeSettings(_StoredFields):  # type: ignore[misc]
         return VolumeSettings(origin=self.origin, labels=labels) if self.origin or labels else None
 
 
-# The administrator's choices, which do not depend on the volume's data.
-_AMENDABLE: Final = (
-    "name", "serving", "protected", "standby", "schedule", "labels", "disk_class", "local_copy",
-    "follows",
-)  # fmt: skip
 _stored_values: Final = attrgetter(*STORED)
 _DEFAULTS: Final = VolumeSettings()
 _DEFAULT_VALUES: Final = _stored_values(_DEFAULTS)
@@ -94,22 +89,12 @@ def settings_of(volume: Volume) -> VolumeSettings:
     return VolumeSettings(**values)
 
 
-def with_amendments(returned: Volume, known: Volume) -> Volume:
-    """Repeats the changes since a recovery on the record from disks that it has missed."""
-    values = values_of(known, known.amended)
-    changed = with_settings_revision(returned, msgspec.structs.replace(returned, **values))
-    return msgspec.structs.replace(changed, amended=known.amended)
-
-
 def with_settings_revision(old: Volume, new: Volume) -> Volume:
     """Returns the record that replaces `old`. If its name or settings differ, or it has more
     segments, segment 0 gets a higher revision. The caller's copy may predate such an increase."""
     if not (old.segments and new.segments):
         return new
     has_changed = new.name != old.name or settings_of(new) != settings_of(old)
-    if has_changed and any(each.in_doubt for each in old.segments):
-        changed = (name for name in _AMENDABLE if getattr(old, name) != getattr(new, name))
-        new = msgspec.structs.replace(new, amended=tuple(sorted({*old.amended, *changed})))
     revision = old.segments[0].revision + (has_changed or len(new.segments) > len(old.segments))
     if new.segments[0].revision >= revision:
         return new
