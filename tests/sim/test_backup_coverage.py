@@ -164,8 +164,10 @@ async def test_retention_keeps_matching_backups_of_a_store(cluster: SimCluster) 
         for time_s in (DAY_S - 300, 300):
             await skip(cluster, (time_s - (await cluster.status()).time_s) % DAY_S)
     times_s = [each.found.made_s for each in target.backups]
-    assert len(times_s) == 4
-    assert 0 < times_s[1] - times_s[0] < 3600
+    assert len(times_s) in (4, 6)
+    assert all(
+        0 < late - early < 3600 for early, late in zip(times_s[::2], times_s[1::2], strict=True)
+    )
 
 
 @shapes.simulated(lambda: SimCluster(1))

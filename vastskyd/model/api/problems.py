@@ -488,7 +488,8 @@ class ProblemKind(StrEnum):
         "backup-late",
         Severity.WARNING,
         Remedy.BACKUPS,
-        "A scheduled backup is overdue by its interval, limited to between 1 and 12 hours.",
+        "A scheduled backup is overdue by its interval, limited to between 1 and 12 hours, or the"
+        " latest backups of an object store's volumes do not match.",
         phrases=("the backup of … is … late",),
     )
     BACKUP_DAMAGED = Row(

@@ -137,6 +137,8 @@ class BackupPlan(SparseRecord):
     """Backups from before this time may have been read from a corrupt leg."""
     cause: str = ""
     """The `Event.cause` of the last failure."""
+    unmatched: int = 0
+    """In an object store: the volume's backups since the latest ones of all its volumes matched."""
 
 
 class RetainedBackups(SparseRecord):

@@ -44,6 +44,7 @@ from vastskyd.manager.features.backups.state import (
     start_task,
     update_of,
 )
+from vastskyd.manager.features.backups.stores import match_store
 from vastskyd.manager.features.backups.times import DAY_S, next_time_s
 from vastskyd.manager.rules.legs.bad_sectors import lost_hint, lost_note
 from vastskyd.manager.state.context import PlanningContext
@@ -263,6 +264,7 @@ def _backed_up(context: PlanningContext, task: BackupTask, status: RunStatus) ->
     if status.message:
         message += f"; old backups of {backup.volume} stay on {work.target}: {status.message}"
     end_task(context, task, "; ".join(filter(None, (message, task.note))))
+    match_store(context, context.records.volumes[task.volume], work.target)
     if is_maintenance_due:
         maintenance = Work(
             operation=Operation.MAINTAIN,

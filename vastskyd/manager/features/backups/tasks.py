@@ -37,6 +37,7 @@ from vastskyd.manager.features.backups.state import (
     unprotected_successor,
     usable_heads,
 )
+from vastskyd.manager.features.backups.stores import with_last_match
 from vastskyd.manager.features.backups.times import lag_s
 from vastskyd.manager.rules.attachment.attach import begin_attachment, is_interrupted
 from vastskyd.manager.rules.attachment.detached_repair import RepairCheck
@@ -360,7 +361,8 @@ def _prepare_backup(
         task = msgspec.structs.replace(task, full=is_full, legs=legs_mark(volume.segments))
     work = msgspec.structs.replace(task.work, base=0 if is_full else plan.base)
     if work.keep is not None and not work.follows:
-        work = msgspec.structs.replace(work, keep=_retention(context, task, volume))
+        keep = with_last_match(context, volume, plan.target, _retention(context, task, volume))
+        work = msgspec.structs.replace(work, keep=keep)
     index = index_plan(context, volume, plan.target).schedule
     if index is not None and plan.schedule is not None:
         work = msgspec.structs.replace(work, lag_s=lag_s(index, plan.schedule, context.wall_s))

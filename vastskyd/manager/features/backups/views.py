@@ -21,6 +21,7 @@ from vastskyd.manager.features.backups.state import (
     unprotected_successor,
     volumes_with_plans,
 )
+from vastskyd.manager.features.backups.stores import mismatches
 from vastskyd.manager.features.backups.times import is_late, is_outdated, next_attempt_s, weekday_of
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.groups.combinations import main_name
@@ -241,6 +242,8 @@ def _problems(context: PlanningContext, volume: Volume, plan: BackupPlan) -> Ite
             hint = "check the target; the next scheduled backup tries again"
         message = f"the backups of volume {volume.name} on {plan.target} were not pruned"
         yield ProblemKind.BACKUP_PRUNE_FAILED, f"{message}: {why}", hint
+    for message, hint in mismatches(context, volume, plan.target):
+        yield ProblemKind.BACKUP_LATE, message, hint
     if plan.failures:
         hint = f"try again: `vastskyctl backup create {volume.name} --to {plan.target}`"
         if plan.schedule is not None:

@@ -161,3 +161,9 @@ class StoreSettings(SparseRecord):
 
     def __repr__(self) -> str:
         return f"StoreSettings(name={self.name!r}, sets={self.sets!r})"
+
+
+def set_matches_index(set_s: float, index_s: float) -> bool:
+    """Returns whether a set at one time has every file that the index lists at the other. Gateways
+    keep deleted files for an hour."""
+    return 0 <= set_s - index_s <= 3600

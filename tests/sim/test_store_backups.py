@@ -1,0 +1,106 @@
+"""The backups of an object store's volumes stay usable together."""
+
+import asyncio
+
+import pytest
+
+from tests.sim.backups import add_target, problems
+from tests.sim.cluster import SimCluster
+from tests.sim.stores import new_store, simulated
+from vastskyd.model.api import requests
+from vastskyd.simulator.backup_targets import FakeTarget
+
+INDEX, SET = "media-index", "media-set-1"
+HOUR_S, DAY_S = 3600, 86400
+
+
+async def skip(cluster: SimCluster, time_s: float, then_s: float = 120) -> None:
+    for host in cluster.world.hosts.values():
+        host.skew_s += time_s
+    await asyncio.sleep(then_s)
+
+
+async def scheduled_store(cluster: SimCluster, *names: str, keep: int = 0) -> FakeTarget:
+    """Its volumes are on different heads, and have had their first backups."""
+    target = await add_target(cluster)
+    await cluster.do(new_store(head="n1"), 300)
+    await cluster.do(requests.MoveVolume(volume=SET, head="n2"), 300)
+    for name in names or (INDEX, SET):
+        await cluster.ask(requests.SetBackupSchedule(volume=name, every_s=DAY_S, keep_last=keep))
+    await asyncio.sleep(120)
+    return target
+
+
+def times_s(cluster: SimCluster, target: FakeTarget, name: str) -> list[float]:
+    return sorted(each.made_s for each in target.found(cluster.state_of(name).id))
+
+
+def lags_s(cluster: SimCluster, target: FakeTarget) -> list[float]:
+    """Returns the lag of each combination of backups, that of the latest ones last."""
+    indexes, sets = (times_s(cluster, target, name) for name in (INDEX, SET))
+    return [set_s - index_s for index_s in indexes for set_s in sets]
+
+
+async def is_reported(cluster: SimCluster) -> bool:
+    found = (await cluster.status()).worst_problems
+    return any(e.kind == "backup-late" and "restored together" in e.message for e in found)
+
+
+@pytest.mark.parametrize("outage_s", [0, 2 * HOUR_S])
+@pytest.mark.parametrize("reaching", ["n1", "n2"])
+@simulated()
+async def test_backups_are_repeated_until_they_match(
+    cluster: SimCluster, reaching: str, outage_s: float
+) -> None:
+    target = await scheduled_store(cluster)
+    target.hosts = (reaching,)
+    await skip(cluster, DAY_S)
+    await skip(cluster, outage_s, 0)
+    target.hosts = ()
+    await skip(cluster, 1800, 300)
+    assert 0 <= lags_s(cluster, target)[-1] <= HOUR_S
+    assert await problems(cluster) == []
+    count = len(target.backups)
+    await skip(cluster, 2 * HOUR_S)
+    assert len(target.backups) == count <= 6
+
+
+@pytest.mark.parametrize("reaching", ["n1", "n2"])
+@simulated()
+async def test_last_matching_backups_do_not_expire(cluster: SimCluster, reaching: str) -> None:
+    target = await scheduled_store(cluster, keep=1)
+    target.hosts = (reaching,)
+    for _ in range(3):
+        await skip(cluster, DAY_S)
+        assert any(0 <= each <= HOUR_S for each in lags_s(cluster, target))
+    assert await is_reported(cluster)
+    target.hosts = ()
+    for _ in range(2):
+        await skip(cluster, DAY_S, 300)
+    assert len(target.backups) == 4
+    assert await problems(cluster) == []
+
+
+@simulated()
+async def test_slow_index_is_not_repeated(cluster: SimCluster) -> None:
+    target = await scheduled_store(cluster)
+    assert await cluster.checker.write("n1", INDEX, 0)
+    target.grain_s = 300.0
+    await skip(cluster, DAY_S, 60)
+    assert [len(times_s(cluster, target, name)) for name in (INDEX, SET)] == [1, 2]
+    assert not await is_reported(cluster)
+    await skip(cluster, 2 * HOUR_S, 900)
+    assert len(target.backups) == 4
+    assert await problems(cluster) == []
+
+
+@simulated()
+async def test_set_without_a_schedule_is_reported_and_causes_no_repetition(
+    cluster: SimCluster,
+) -> None:
+    target = await scheduled_store(cluster, INDEX)
+    await skip(cluster, 2 * HOUR_S)
+    await cluster.do(requests.CreateBackup(volume=SET))
+    await asyncio.sleep(120)
+    assert len(target.backups) == 2
+    assert await is_reported(cluster)
