@@ -3,11 +3,14 @@
 import asyncio
 
 import pytest
+from msgspec.structs import replace
 
 from tests.sim.backups import add_target, problems
 from tests.sim.cluster import SimCluster
 from tests.sim.stores import new_store, simulated
 from vastskyd.model.api import requests
+from vastskyd.model.errors import ConflictError
+from vastskyd.model.units import GIB
 from vastskyd.simulator.backup_targets import FakeTarget
 
 INDEX, SET = "media-index", "media-set-1"
@@ -104,3 +107,24 @@ async def test_set_without_a_schedule_is_reported_and_causes_no_repetition(
     await asyncio.sleep(120)
     assert len(target.backups) == 2
     assert await is_reported(cluster)
+
+
+@pytest.mark.parametrize(("index", "own", "matches"), [(0, 0, True), (1, 0, False), (0, 1, False)])
+@simulated(disk_bytes=2 * GIB)
+async def test_adoption_of_backups_that_do_not_match_needs_force(
+    cluster: SimCluster, index: int, own: int, matches: bool
+) -> None:
+    target = await scheduled_store(cluster)
+    await skip(cluster, DAY_S)
+    for name, number in ((INDEX, index), (SET, own)):
+        backup = sorted(each.name for each in target.found(cluster.state_of(name).id))[number]
+        await cluster.do(requests.RestoreBackup(backup=backup, name=f"r-{name}"), 300)
+    request = requests.AdoptStore(
+        name="r", address="192.0.2.21/24", index=f"r-{INDEX}", sets=(f"1=r-{SET}",)
+    )
+    if not matches:
+        with pytest.raises(ConflictError, match="not from the hour after the index"):
+            await cluster.ask(request)
+    answer = await cluster.ask(replace(request, force=not matches))
+    assert any("may lack their files" in each for each in answer.warnings) != matches
+    assert cluster.state_of("r-index").store.name == "r"

@@ -101,5 +101,6 @@ VOLUME_FIELDS: Final = {
     "followed_by": VolumeField(Kept.ALWAYS, stored=True),
     "missing_followers": VolumeField(Kept.ALWAYS),
     "given_up": VolumeField(Kept.ALWAYS, stored=True),
+    "restored_s": VolumeField(Kept.COMPACTED),
     "foreign_epoch": VolumeField(Kept.NEVER),
 }

@@ -470,6 +470,8 @@ class Volume(SparseRecord):
     """Those of them that a recovery has not found. Its units do not start without them."""
     given_up: tuple[VolumeId, ...] = ()
     """The identities of missing followers that must not rejoin when they return."""
+    restored_s: PointInTime = 0.0
+    """The time of the backup that it was restored from, until an object store adopts it."""
     foreign_epoch: int = 0
     """An epoch above `epoch` that a manager of another history has issued. Its head may still
     have devices with that epoch, and would take them for those of a new attachment."""

@@ -107,6 +107,7 @@ def _numbered_volumes(ctx: click.Context, param: click.Parameter, incomplete: st
         shell_complete=volume_names)  # fmt: skip
 @option("--set", "sets", field=requests.AdoptStore.sets, multiple=True, required=True,
         metavar="ID=VOLUME", shell_complete=_numbered_volumes)  # fmt: skip
+@option("--force", field=requests.AdoptStore.force, is_flag=True)
 @_store_options
 @_no_key_option
 @job_options
@@ -114,6 +115,7 @@ def adopt(
     name: str,
     index_volume: str | None,
     sets: tuple[str, ...],
+    force: bool,
     settings: dict[str, Any],
     no_key: bool,
     options: RequestOptions,
@@ -133,7 +135,9 @@ def adopt(
     """
     if bool(index_volume) == bool(settings["index_url"]):
         raise click.UsageError("use either --index-volume VOLUME or --index URL")
-    request = requests.AdoptStore(name=name, index=index_volume or "", sets=sets, **settings)
+    request = requests.AdoptStore(
+        name=name, index=index_volume or "", sets=sets, force=force, **settings
+    )
     _start(request, options, no_key=no_key)
 
 

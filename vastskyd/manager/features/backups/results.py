@@ -353,6 +353,7 @@ def _suspicion(context: PlanningContext, target: str, backups: tuple[FoundBackup
 def _restored(context: PlanningContext, task: BackupTask, status: RunStatus) -> None:
     """Records the outcome. The job ends when the volume is detached (restores.py)."""
     backup, volume = _the_backup(status), context.records.volumes[task.volume]
+    context.records.put(volume := msgspec.structs.replace(volume, restored_s=backup.made_s))
     followers = followers_note([context.records.jobs[t.id].about for t in led_tasks(context, task)])
     outcome = f"restored from backup {backup.name} on {task.work.target}{followers}"
     original = owner_of(context.records, backup.volume_id)

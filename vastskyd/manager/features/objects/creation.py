@@ -27,6 +27,7 @@ from vastskyd.manager.features.objects.state import (
 )
 from vastskyd.manager.rules.attachment.head_choice import successors, takes_any_head
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.upgrade import is_upgraded
 from vastskyd.manager.state.volumes import name_taken
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.events import Severity
@@ -41,11 +42,13 @@ from vastskyd.model.cluster.objects.stores import (
     StorePart,
     StoreSet,
     StoreSettings,
+    set_matches_index,
 )
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.cluster.serving import Mount, Serving
 from vastskyd.model.errors import BusyError, ConflictError, ExistsError, InvalidError, NoSpaceError
 from vastskyd.model.ids import NodeId, VolumeId
+from vastskyd.model.times import shown_time
 from vastskyd.model.units import GIB, MIB, format_size
 
 # With SETS_MAX sets each, all ports stay below the kernel's ephemeral range.
@@ -82,6 +85,7 @@ def adopt_store(context: PlanningContext, request: requests.AdoptStore) -> Job:
     found = {text: context.records.volume(text) for text in texts}
     if request.index:
         index = _adopted(context, request.index, f"{request.name}-index")
+        _check_times(context, found[request.index], [found[t] for _, t in sets], request.force)
     else:
         index = _new_volume(context, f"{request.name}-index", _ANCHOR_BYTES, copies_min=1)
     mount = Mount(create=not request.index, owner=OBJECTS_USER)
@@ -103,6 +107,21 @@ def adopt_store(context: PlanningContext, request: requests.AdoptStore) -> Job:
         attach_volume(context, requests.AttachVolume(volume=volume.id, head=volume.standby[0]))
     former = (AdoptedVolume(volume=v.id, name=v.name, standby=v.standby) for v in found.values())
     return start_store_job(context, put_settings(context, store, adopted=tuple(former)))
+
+
+def _check_times(context: PlanningContext, index: Volume, sets: list[Volume], force: bool) -> None:
+    """Refuses restored sets that may lack files of the restored index."""
+    for each in sets if index.restored_s else ():
+        if not each.restored_s or set_matches_index(each.restored_s, index.restored_s):
+            continue
+        message = (
+            f"volume {each.name} is from {shown_time(each.restored_s)}, not from the hour after the"
+            f" index ({shown_time(index.restored_s)}), so objects may lack their files"
+        )
+        if not force and is_upgraded(context):  # until then, --force is refused too
+            hint = "restore backups that match, as `vastskyctl backup list` shows; or add --force"
+            raise ConflictError(message, hint=hint)
+        context.warnings.append(message)
 
 
 def add_set(context: PlanningContext, request: requests.AddStoreSet) -> Job:
@@ -249,7 +268,7 @@ def _adopted(context: PlanningContext, text: str, name: str) -> Volume:
         raise ConflictError(f"volume {volume.name} is empty: it has never been attached")
     if name != volume.name and context.records.volume_named(name) is not None:
         raise name_taken(name, hint="choose another store name")
-    return msgspec.structs.replace(volume, name=name)
+    return msgspec.structs.replace(volume, name=name, restored_s=0.0)
 
 
 def _record_store(

@@ -71,6 +71,8 @@ class AdoptStore(NewStore, kw_only=True):
     """The volume that has the index. API: Empty with `index_url`."""
     sets: tuple[str, ...]
     """A set as ID=VOLUME, with the id that it had in the original store."""
+    force: bool = False
+    """Accept restored sets that are not from the hour after the index."""
 
     def named_volumes(self) -> tuple[str, ...]:
         return (self.index, *(each.partition("=")[2] for each in self.sets))
