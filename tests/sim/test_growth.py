@@ -161,6 +161,7 @@ def wide_cluster() -> SimCluster:
     return SimCluster(31, APART | {f"s{n}": APART["s1"] for n in range(4, 11)})
 
 
+@pytest.mark.default_cases("1-running", "2-none")
 @pytest.mark.parametrize("head", ["running", "restarted", "none"])
 @pytest.mark.parametrize("recorded_legs", [1, 2])
 @simulated(wide_cluster)

@@ -155,6 +155,7 @@ async def test_force_right_after_the_recovery_keeps_the_programs(site: Site) -> 
     await write(site, "n2", NEW, "db")
 
 
+@pytest.mark.default_cases("volume detach db")
 @pytest.mark.parametrize(
     "command",
     [

@@ -49,6 +49,7 @@ async def is_reported(cluster: SimCluster) -> bool:
     return any(e.kind == "backup-late" and "restored together" in e.message for e in found)
 
 
+@pytest.mark.default_cases("n2-0", "n1-7200")
 @pytest.mark.parametrize("outage_s", [0, 2 * HOUR_S])
 @pytest.mark.parametrize("reaching", ["n1", "n2"])
 @simulated()
