@@ -129,3 +129,22 @@ async def test_adoption_of_backups_that_do_not_match_needs_force(
     answer = await cluster.ask(replace(request, force=not matches))
     assert any("may lack their files" in each for each in answer.warnings) != matches
     assert cluster.state_of("r-index").store.name == "r"
+
+
+@simulated()
+async def test_backups_of_a_set_expire_if_the_index_has_none(cluster: SimCluster) -> None:
+    target = await scheduled_store(cluster, SET, keep=2)
+    for _ in range(3):
+        await skip(cluster, DAY_S)
+    assert len(target.backups) == 2
+
+
+@simulated()
+async def test_index_without_a_schedule_is_reported(cluster: SimCluster) -> None:
+    """The set's backups no longer expire, because its later ones do not match."""
+    await scheduled_store(cluster, SET)
+    await cluster.do(requests.CreateBackup(volume=INDEX))
+    await asyncio.sleep(120)
+    assert not await is_reported(cluster)
+    await skip(cluster, DAY_S)
+    assert await is_reported(cluster)

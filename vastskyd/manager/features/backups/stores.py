@@ -56,7 +56,11 @@ def match_store(context: PlanningContext, volume: Volume, target: str) -> None:
     if (store := _store_with_index(context, volume)) is None:
         return
     members, unmatched = store.volumes(context.records), _unmatched_sets(context, store, target)
-    if not unmatched and _plan(store.index, target).last_success_s:
+    index = _plan(store.index, target)
+    awaits_first = not index.last_success_s and bool(
+        index.schedule or backup_in_progress(context, store.id, target)
+    )
+    if not (unmatched or awaits_first):
         for each in members:
             _change(context, each, target, unmatched=0)
         return
@@ -99,12 +103,13 @@ def with_last_match(context: PlanningContext, volume: Volume, target: str, keep:
 
 
 def mismatches(context: PlanningContext, index: Volume, target: str) -> Iterator[tuple[str, str]]:
-    """Yields a message and a hint if the volume is a store's scheduled index, and no backup that is
-    running or imminent can make the latest ones match."""
+    """Yields a message and a hint if the volume is the index of a store with a schedule, and no
+    backup that is running or imminent can make the latest ones match."""
     store = _store_with_index(context, index) if index.store else None
-    if store is None or _plan(index, target).schedule is None:
+    members = store.volumes(context.records) if store else []
+    if store is None or not any(_plan(each, target).schedule for each in members):
         return
-    if any(backup_in_progress(context, v.id, target) for v in store.volumes(context.records)):
+    if any(backup_in_progress(context, each.id, target) for each in members):
         return
     unmatched = _unmatched_sets(context, store, target)
     if late := [each for each in unmatched if not _is_coming(context, store, each, target)]:
@@ -114,7 +119,7 @@ def mismatches(context: PlanningContext, index: Volume, target: str) -> Iterator
             " together"
         )
         hint = f"back up all its volumes: `vastskyctl backup create {store.name} --to {target}`"
-        if any(_plan(each, target).schedule is None for each in late):
+        if any(_plan(each, target).schedule is None for each in (index, *late)):
             command = f"`vastskyctl backup schedule {store.name} --to {target} --every TIME`"
             hint = f"schedule all its volumes: {command}"
         yield message, hint
