@@ -2,6 +2,7 @@
 
 import asyncio
 import copy
+from collections.abc import Callable
 
 import pytest
 
@@ -23,6 +24,9 @@ from tests.sim.fixtures.managers import settle_on
 from tests.sim.fixtures.recovery import RECORDED_S, lose
 from tests.sim.fixtures.reversions import DETECTED_S
 from tests.sim.shapes import simulated
+from vastskyd.model.cluster.records import LegState
+from vastskyd.model.ondisk.disk_metadata import ExtentRecord
+from vastskyd.model.ondisk.disk_metadata_slots import choose
 
 FORCE = "volume attach db n2 --force"
 # Longer than the delay before a rebuild.
@@ -373,3 +377,58 @@ async def test_volume_continues_if_the_missing_host_still_serves_its_leg(site: S
     await run(site, "n1", "cluster recover --again --allow-missing")
     await write(site, "n1", NEW, "db")
     assert "--force" not in (await site.run("n1", "status")).output
+
+
+def records_on(site: Site, host: str) -> tuple[ExtentRecord, ...]:
+    return choose(tuple(site.world.hosts[host].media[0].slots)).description.extents
+
+
+def has_joining_leg(site: Site) -> bool:
+    return any(leg.state is LegState.JOINING for e in records_on(site, "n2") for leg in e.legs)
+
+
+def has_new_segment(site: Site) -> bool:
+    return all(any(each.segment for each in records_on(site, host)) for host in ("n2", "n3"))
+
+
+@pytest.mark.parametrize(
+    ("command", "is_half_done"),
+    [("set db --copies 3", has_joining_leg), ("grow db 16M", has_new_segment)],
+    ids=["joining", "growing"],
+)
+@on_three_hosts
+async def test_failover_does_not_need_the_new_legs(
+    site: Site, command: str, is_half_done: Callable[[Site], bool]
+) -> None:
+    await written(site, "n2", "db", without="n3", standby=("n1",))
+    await run(site, "n1", "cluster set --manager n1")
+    await run(site, "n1", "volume create filler 32M --copies 1 --near n1")  # repels the new legs
+    await asyncio.sleep(60)
+    change = asyncio.create_task(site.run("n1", f"volume {command}"))
+    async with asyncio.timeout(10):
+        while not is_half_done(site):  # noqa: ASYNC110 - `until` would miss that moment
+            await asyncio.sleep(0.0002)
+    site.world.partition("n2", "n3")
+    await site.until("it fails over", 120, lambda: site.attached_on("db") == "n1")
+    await write(site, "n1", NEW, "db")
+    change.cancel()
+    power_cut(site, "n1")
+    await run(site, "n3", "cluster init --from-disks")
+    await join_n3(site, "n2")
+    assert FORCE in await run(site, "n3", "cluster recover --allow-missing")
+    await check_waits_until_forced(site)
+
+
+@on_three_hosts
+async def test_force_on_the_main_volume_releases_its_follower(site: Site) -> None:
+    await settle_on(site, "n1", "n2", "n3")
+    await run(site, "n1", "node maintain n3 --no-wait")
+    for command in ("create main 8M", "create db 8M --follow main", "attach main n2"):
+        await run(site, "n1", f"volume {command}")
+    await asyncio.sleep(RECORDED_S)
+    power_cut(site, "n1", "n3")
+    await recover_on(site, "n2")
+    task, epoch = await blocked_write(site, "n2"), site.state_of("db").epoch
+    await run(site, "n2", "volume attach main n2 --force")
+    await asyncio.wait_for(task, 60)
+    assert site.state_of("db").epoch == epoch

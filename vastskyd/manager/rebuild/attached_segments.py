@@ -9,6 +9,7 @@ from vastskyd.model.ids import ExtentId
 from vastskyd.model.ondisk.disk_metadata import ExtentRecord, ExtentRecordState
 from vastskyd.model.protocol.host_inventory import SegmentInventory, StackInventory
 from vastskyd.model.state.desired_state import LegLocation
+from vastskyd.model.state.quorum import recovery_quorum
 
 CURRENT = (LegState.IN_SYNC, LegState.JOINING)
 
@@ -45,7 +46,8 @@ def attached_legs(
         for extent in reported.in_sync
         if extent not in by_extent or _is_lost(inventories, by_extent[extent])
     ]
-    members = [h.extent for h in locations if h.state in CURRENT and h.extent in reported.in_sync]
+    current = [h for h in locations if h.state in CURRENT and h.extent in reported.in_sync]
+    members = [h.extent for h in _committed(inventories, current, config)]
     needed = 1 if config.parity is None else config.parity.data_legs
     used: list[LegLocation] = []
     others: list[LegLocation] = []
@@ -62,6 +64,21 @@ def attached_legs(
     return AttachedLegs(
         (*used, *others[: max(0, leg_count(config) - len(used))]), tuple(unexplained)
     )
+
+
+def _committed(
+    inventories: InventoryIndex, current: list[LegLocation], config: ExtentRecord
+) -> list[LegLocation]:
+    """Joining legs count, because they may have entered the set. But they must not hide that the
+    missing legs were enough for a failover (`has_unseen_quorum`)."""
+
+    def is_quorum(legs: list[LegLocation]) -> bool:
+        unseen = sum(each.disk not in inventories.disks for each in legs)
+        return unseen >= recovery_quorum(len(legs))
+
+    certain = [each for each in current if each.state is LegState.IN_SYNC]
+    is_hidden = config.parity is None and is_quorum(certain) and not is_quorum(current)
+    return certain if certain and is_hidden else current
 
 
 def newest_record(found: tuple[LocatedExtent, ...]) -> ExtentRecord:

@@ -260,7 +260,9 @@ def has_unseen_quorum(
         unseen = sum(disk is None or disk.state is DiskState.UNSEEN for disk in disks)
         return unseen >= recovery_quorum(len(disks), segment.parity)
 
-    stored = [each for each in volume.segments if not _is_uncopied(records, each)]
+    # A failover does not wait for the segments of an unfinished growth.
+    used = (each for each in volume.segments if each.initialised or not each.index)
+    stored = [each for each in used if not _is_uncopied(records, each)]
     return any(not each.parity for each in stored) and all(
         each.in_doubt and (is_quorum(each, each.in_sync()) or is_quorum(each, recovery_set(each)))
         for each in stored
