@@ -60,6 +60,18 @@ async def join(site, *hosts):
         site.world.spawn(site.run(host, f"join {token} --replace"))
 
 
+async def release(site, head, blocked):
+    """The leg that is still unseen may have been enough for a failover."""
+    force = f"volume attach v {head} --force"
+
+    async def is_advised():
+        return force in (await site.volume("v")).message
+
+    await site.until("only --force is left to do", 60, is_advised)
+    assert "continues on" in await run(site, force)
+    await site.until("the write completes", 60, blocked.done)
+
+
 async def move_at_once(site, head):
     """The head has no time to remove the devices of its last attachment."""
     async with asyncio.timeout(120):
@@ -78,6 +90,7 @@ async def test_a_move_to_a_returning_head_does_not_reuse_its_epoch(site, head):
     used = site.state_of("v").epoch
     site.world.hosts[head].mount("v")
     await recover(site, "n1")
+    await run(site, "volume attach v n1 --force")
     await write(site, "n1", OURS)
     power_cut(site, *{"n2", "n3", "n4"} - {head})
     site.world.heal()
@@ -146,7 +159,7 @@ async def test_blocked_writes_name_the_unseen_host_that_can_release_them(site):
     assert "being rebuilt" not in (await site.run(site.manager, f"disk fail {disk}")).output
     assert "let n5 rejoin" in (await site.run(site.manager, f"disk retire {disk}")).output
     site.world.start_again("n5")
-    await site.until("the write completes", 60, blocked.done)
+    await release(site, "n3", blocked)
     assert await read(site, "n3") == {OURS}
 
 
@@ -168,7 +181,7 @@ async def test_the_advice_for_blocked_writes_holds_in_a_cluster_from_disks(site)
     assert "let n5 rejoin" in status
     assert "join TOKEN --replace" in status
     await join(site, "n5")
-    await site.until("the write completes", 60, blocked.done)
+    await release(site, "n4", blocked)
 
 
 @simulated(lambda: Site(1, hosts=4))

@@ -46,7 +46,7 @@ MUTANTS = (
         "fenced-head-resumes",
         "after a recovery, a fenced head acknowledges writes on top of stale data",
         "vastskyd/manager/rules/legs/redundancy.py",
-        (" or may_be_fenced(context, volume):", ":"),
+        ("if may_be_fenced(context, volume):", "if False:"),
         f"{_STALE}::test_majority_is_lost_after_a_failover",
     ),
     mutant(

@@ -341,7 +341,7 @@ MUTANTS = (
         "quorum-report-of-an-older-epoch",
         "a report for an older epoch changes the in-sync set",
         _RECOVERY,
-        ("if status.epoch != attachment.epoch or", "if status.epoch > attachment.epoch or"),
+        ("if status.epoch != attachment.epoch:", "if status.epoch > attachment.epoch:"),
         f"{_MOVING}::test_a_report_of_the_epoch_before_changes_nothing",
     ),
     mutant(

@@ -223,10 +223,14 @@ def _last_resort(context: PlanningContext, volume: Volume, on: Attachment) -> st
     return f"{_restore_or(context.records)} {_POWER_OFF} and accept {risk}: {command}"
 
 
+def is_unseen(records: ClusterState, leg: ExtentId) -> bool:
+    disk = records.disk_of(leg)
+    return disk is None or disk.state is DiskState.UNSEEN
+
+
 def _found_legs(records: ClusterState, segment: Segment) -> int:
     """Returns how many legs of the recovery set are on disks that the manager has seen."""
-    disks = map(records.disk_of, recovery_set(segment))
-    return sum(disk is not None and disk.state is not DiskState.UNSEEN for disk in disks)
+    return sum(not is_unseen(records, leg) for leg in recovery_set(segment))
 
 
 def was_not_found(records: ClusterState, volume: Volume) -> bool:
@@ -256,9 +260,8 @@ def has_unseen_quorum(
     without fencing one that it has found. The `dropped` legs may have left the in-sync sets."""
 
     def is_quorum(segment: Segment, legs: Iterable[ExtentId]) -> bool:
-        disks = [records.disk_of(leg) for leg in legs if leg not in dropped]
-        unseen = sum(disk is None or disk.state is DiskState.UNSEEN for disk in disks)
-        return unseen >= recovery_quorum(len(disks), segment.parity)
+        unseen = [is_unseen(records, leg) for leg in legs if leg not in dropped]
+        return sum(unseen) >= recovery_quorum(len(unseen), segment.parity)
 
     # A failover does not wait for the segments of an unfinished growth.
     used = (each for each in volume.segments if each.initialised or not each.index)
@@ -277,8 +280,8 @@ def _is_uncopied(records: ClusterState, segment: Segment) -> bool:
 
 def may_be_fenced(context: PlanningContext, volume: Volume) -> bool:
     """Returns whether the volume may have failed over unknown to its head and to the disks that a
-    database rebuild has found. Its in-sync sets then stay as they are, so that the head has no
-    write quorum without the missing legs."""
+    database rebuild has found. The missing legs then stay in the in-sync sets, and no others enter,
+    so that the head has no write quorum without them."""
     if not any(each.in_doubt for each in volume.segments):
         return False
     on = volume.user_attachment()
@@ -320,6 +323,9 @@ def unseen_disks_advice(context: PlanningContext, volume: Volume) -> str:
             f" {deletion_command(context.records, volume)} and restore it from a backup"
         )
     if not awaits_unseen_legs(context, volume):
+        return ""
+    is_running = may_be_fenced(context, volume) and has_device(context, volume)
+    if is_running and lacks_data(context, volume):  # --force would only kill its programs
         return ""
     if has_returning_disk(context, volume):
         return "a disk that may have later writes has returned; wait until it is readmitted"

@@ -24,7 +24,7 @@ from vastskyd.manager.rules.legs.migration import legs_on
 from vastskyd.manager.state.context import DEAD_S, PlanningContext, disk_name, retire_command
 from vastskyd.manager.state.kept_legs import discard_command, has_lost_data
 from vastskyd.manager.state.leg_status import required_segments, suspect_legs
-from vastskyd.manager.state.lost_legs import awaits_unseen_legs, lost_legs_hint
+from vastskyd.manager.state.lost_legs import awaits_unseen_legs, lost_legs_hint, readmission_advice
 from vastskyd.manager.state.services import lists_own_head
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.manager.state.uses import use_on
@@ -155,7 +155,8 @@ def _check_lost(context: PlanningContext, node: NodeId, disks: list[Disk]) -> No
         raise ConflictError(
             f"{node} is unreachable and holds the only copy of {', '.join(trusted)} that is known"
             " to be current",
-            hint=f"wait for {node}; or accept the possible loss of the last writes: `vastskyctl"
+            hint=readmission_advice(context, context.records.volume(trusted[0]))
+            or f"wait for {node}; or accept the possible loss of the last writes: `vastskyctl"
             f" volume attach {trusted[0]} HEAD --force`",
         )
     used = {

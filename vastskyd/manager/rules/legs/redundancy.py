@@ -21,7 +21,7 @@ from vastskyd.manager.state.leg_status import (
     leg_statuses,
     needs_migration,
 )
-from vastskyd.manager.state.lost_legs import may_be_fenced
+from vastskyd.manager.state.lost_legs import is_unseen, may_be_fenced
 from vastskyd.manager.state.managers.pair import awaits_readmission
 from vastskyd.manager.state.older_legs import is_last_resort
 from vastskyd.manager.state.space.leg_placement import place_replacement
@@ -74,9 +74,28 @@ def follow_head(context: PlanningContext) -> None:
         status = node_status.volumes.get(volume.id)
         if not node_status.online or not node_status.fresh or status is None:
             continue
-        if status.epoch != attachment.epoch or may_be_fenced(context, volume):
+        if status.epoch != attachment.epoch:
             continue
-        _follow_volume(context, volume, status, current=node_status.current)
+        if may_be_fenced(context, volume):
+            _drop_found_legs(context, volume, status)
+        else:
+            _follow_volume(context, volume, status, current=node_status.current)
+
+
+def _drop_found_legs(context: PlanningContext, volume: Volume, status: VolumeStatus) -> None:
+    """Lets writes continue on unseen legs whose hosts still serve them. Every write quorum of the
+    remaining set has a leg that a failover would have fenced."""
+    by_index = {segment.index: segment for segment in status.segments}
+    for segment in volume.active_segments():
+        if (reported := by_index.get(segment.index)) is None:
+            continue
+        drops_legs = head_drops_legs(context, volume, segment)
+        changes = legs_leaving(segment, reported, drops_legs=drops_legs)
+        if not changes or any(is_unseen(context.records, each) for each in changes):
+            continue
+        if can_recover_without(segment, changes, answering_legs(context, reported, changes)):
+            volume = context.put_segment(volume, context.with_leg_states(segment, changes))
+            _report_changes(context, volume, segment, changes, reported, surplus=False)
 
 
 def _follow_volume(
