@@ -49,6 +49,16 @@ def _parse_line(line: str) -> tuple[str, str]:
         )
     if len(value) > 1 and value[0] == value[-1] == '"':
         return name, value[1:-1]
+    if len(value) > 1 and value[0] == value[-1] == "'":
+        raise InvalidError(
+            "an agent would take the single quotes for a part of the value",
+            hint="remove them; if they belong to the value, put double quotes around them",
+        )
+    if re.search(r"\s[A-Za-z][\w-]*=", value):
+        raise InvalidError(
+            "it seems to have several options",
+            hint="write each option on its own line, or put the value in double quotes",
+        )
     if re.search(r"\s#", value):
         raise InvalidError(
             "a # after a space could begin a comment, or be part of the value",
