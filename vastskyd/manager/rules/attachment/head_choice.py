@@ -138,7 +138,21 @@ def destination(context: PlanningContext, volume: Volume, why: Vacancy) -> NodeI
         return standby or untried_source
     if why in (Vacancy.FAILED, Vacancy.CUT_OFF):
         return _resting_head(context, volume, on)
-    return next_standby(context, volume) or source
+    last_resort = _maintained_head(context, volume, on) if why is Vacancy.LOST else None
+    return next_standby(context, volume) or source or last_resort
+
+
+def _maintained_head(context: PlanningContext, volume: Volume, on: Attachment) -> NodeId | None:
+    """Returns a standby head that still runs during its maintenance. A volume is better off there
+    than on a head that has failed."""
+    nodes = context.records.nodes
+    names = (*volume.standby, *(sorted(nodes) if takes_any_head(context, volume) else ()))
+    for node in filter(None, map(nodes.get, names)):
+        plan = node.maintenance
+        is_staying = plan and not (is_departing(plan) or plan.shutting_down or plan.stopped)
+        if is_staying and node.id != on.head and _can_run(context, volume, node):
+            return node.id
+    return None
 
 
 def _head_of_main(
