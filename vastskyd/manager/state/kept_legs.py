@@ -178,6 +178,15 @@ def last_resort_error(context: PlanningContext, volume: Volume, kept: Extent) ->
     )
 
 
+def _offline_source(context: PlanningContext, volume: Volume, kept: Extent) -> str:
+    """Returns the host of the only in-sync leg, if nothing but its absence is known to be wrong."""
+    segment = volume.segments[kept.segment]
+    if segment.unreadable or has_lost_data(context, volume, kept.segment):
+        return ""
+    disks = filter(None, map(context.records.disk_of, segment.in_sync()))
+    return next((each.node for each in disks if not context.node_status[each.node].online), "")
+
+
 def last_copy_error(context: PlanningContext, disk: Disk) -> BusyError | None:
     """Returns why the disk must be neither wiped nor forgotten, even if no leg is left on it."""
     kept = list(kept_on(context.records, disk))
@@ -187,6 +196,14 @@ def last_copy_error(context: PlanningContext, disk: Disk) -> BusyError | None:
     names = sorted({v.name for v, extent in kept if may_be_last_copy(context, v, extent)})
     if not names:
         return None
+    causes = [_offline_source(context, v, e) for v, e in kept if may_be_last_copy(context, v, e)]
+    if all(causes):
+        hosts = join_names(sorted(set(causes)))
+        return BusyError(
+            f"{disk_name(disk)} keeps a replaced leg of {join_names(names)}, whose only in-sync leg"
+            f" is unreachable on {hosts}",
+            hint=f"start {hosts}, or repair the network",
+        )
     is_there = disk.state in (*SERVING, DiskState.FAILED) and context.node_status[disk.node].online
     return BusyError(
         f"{disk_name(disk)} keeps a replaced leg of {join_names(names)}, which may have the last"

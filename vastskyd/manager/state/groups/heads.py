@@ -36,7 +36,7 @@ def name_to_move(records: ClusterState, volume: Volume) -> str:
 def with_main_volumes(records: ClusterState, volumes: Iterable[Volume]) -> Iterator[Volume]:
     """Yields each volume once, as it is by then, and also the main volumes of the followers."""
     ids = {each.id: None for v in volumes for each in (main_of(records, v), v) if each}
-    return map(records.volumes.__getitem__, ids)
+    return (records.volumes[each] for each in ids)  # the first change replaces that table
 
 
 def head_of(volume: Volume) -> NodeId | None:
