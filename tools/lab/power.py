@@ -191,16 +191,22 @@ def power_switch(
     """Serves the power of a running lab's guests on this network, during the context."""
     address = f"{SUBNETS[network]}.{OWN}"
     lab.segments.reach(network)
-    # The handshake is left to the request's thread, because a client may lose power during it.
-    listener = _self_signed().wrap_socket(
-        lab.segments.new_socket(), server_side=True, do_handshake_on_connect=False
-    )
+    listener, switch = lab.segments.new_socket(), PowerSwitch(lab.guests, address, power_on)
     listener.bind((address, _PORT))
     listener.listen()
-    with _Server(listener, PowerSwitch(lab.guests, address, power_on)) as server:
+    with serving(listener, switch):
+        yield switch
+
+
+@contextmanager
+def serving(listener: socket.socket, switch: PowerSwitch) -> Iterator[None]:
+    """Answers Redfish requests on a listening socket, during the context."""
+    # The handshake is left to the request's thread, because a client may lose power during it.
+    secured = _self_signed().wrap_socket(listener, server_side=True, do_handshake_on_connect=False)
+    with _Server(secured, switch) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
         try:
-            yield server.switch
+            yield
         finally:
             server.shutdown()
-            server.switch.close()
+            switch.close()

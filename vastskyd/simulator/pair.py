@@ -1,8 +1,10 @@
 """Simulates the files of a pair, and fence devices that switch the simulated hosts."""
 
 import asyncio
-from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping, Sequence
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
+from itertools import pairwise
 from typing import Any, Protocol
 
 from vastskyd.model.cluster.pairs import FenceDevice
@@ -16,7 +18,11 @@ from vastskyd.simulator.store import MemoryStore
 # The option of a simulated fence device that names the host which it switches.
 PLUG = "plug"
 _OPTIONS = frozenset({PLUG, "ip", "username", "password"})
-_DEAD_DEVICE_S = 20.0
+# When an agent repeats a request that its device does not answer, and when it gives up: the
+# schedules of ipmitool (tests/contract/test_fence_agents.py) and of a TCP connection request.
+IPMI_TRIES_S = (0.0, 2.0, 5.0, 9.0, 14.0, 16.0, 19.0, 20.0)
+_TCP_TRIES_S = (0.0, 1.0, 3.0, 7.0, 15.0, 31.0, 63.0, 127.0)
+_POWER_ON_S = 180.0
 
 
 @dataclass
@@ -139,11 +145,19 @@ class FenceDevices:
     take_s: Callable[[], tuple[float, float]] = lambda: (1.0, 1.0)
     switch_on: Callable[[str], None] = lambda _: None
     fences: list[str] = field(default_factory=list)
+    login_s: float = 0.0
+    """The duration of each request that a device answers."""
+    passwords: dict[str, str] = field(default_factory=dict)
+    """The devices of these hosts refuse other passwords."""
+    supplies: dict[str, set[str]] = field(default_factory=dict)
+    """The `ip` options of the outlets that must all be off for a host to lose power."""
+    outlets_off: set[tuple[str, str]] = field(default_factory=set)
 
 
 @dataclass(eq=False)
 class FakeFenceAgents:
-    """Implements ports.pair.FenceAgents. An order that was sent outlives its sender."""
+    """Implements ports.pair.FenceAgents. Like a real agent, it first queries the device, and
+    repeats each request until that answers. An order that was sent outlives its sender."""
 
     devices: FenceDevices
     world: Switched
@@ -160,33 +174,72 @@ class FakeFenceAgents:
             )
 
     async def is_on(self, device: FenceDevice, timeout_s: float) -> bool:
-        async with self.door.step("fence.status"):
-            host = await self._reach(device, timeout_s)
-            return self.world.hosts[host].powered and host not in self.devices.confused
+        async with self.door.step("fence.status"), _limit(device, timeout_s):
+            return self._shows_on(await self._reach(device, timeout_s), device)
 
     async def power_off(self, device: FenceDevice, timeout_s: float) -> None:
-        async with self.door.step("fence.off"):
-            order = self.world.spawn(self._obey(await self._reach(device, timeout_s)))
-            if not (await asyncio.wait((order,), timeout=timeout_s))[0]:
-                raise DeviceError(f"{device.agent} did not finish within {timeout_s:.0f} s")
+        async with self.door.step("fence.off"), _limit(device, timeout_s):
+            host = await self._reach(device, timeout_s)
+            if self._shows_on(host, device):
+                await self._reach(device, timeout_s)
+                await asyncio.shield(self.world.spawn(self._obey(host, device)))
+                await self._reach(device, timeout_s)
+            elif host not in self.devices.confused:
+                self.devices.fences.append(host)
 
-    async def _obey(self, host: str) -> None:
-        if host in self.devices.confused:
-            return
-        before_s, after_s = self.devices.take_s()
+    async def _obey(self, host: str, device: FenceDevice) -> None:
+        devices = self.devices
+        before_s, after_s = devices.take_s()
         await asyncio.sleep(before_s)
-        self.devices.fences.append(host)
-        self.world.power_cut(host)
+        if outlet := self._outlet(host, device):
+            devices.outlets_off.add(outlet)
+        if not outlet or all((host, ip) in devices.outlets_off for ip in devices.supplies[host]):
+            devices.fences.append(host)
+            self.world.power_cut(host)
         await asyncio.sleep(after_s)
 
     async def begin_power_on(self, device: FenceDevice) -> None:
         async with self.door.step("fence.on"):
-            self.devices.switch_on(device.options[PLUG])
+            self.world.spawn(self._switch_on(device))
+
+    async def _switch_on(self, device: FenceDevice) -> None:
+        with suppress(DeviceError):
+            host = await self._reach(device, _POWER_ON_S)
+            if outlet := self._outlet(host, device):
+                self.devices.outlets_off.discard(outlet)
+            if not self.world.hosts[host].powered:
+                self.devices.switch_on(host)
+
+    def _outlet(self, host: str, device: FenceDevice) -> tuple[str, str] | None:
+        ip = device.options.get("ip", "")
+        return (host, ip) if ip in self.devices.supplies.get(host, ()) else None
+
+    def _shows_on(self, host: str, device: FenceDevice) -> bool:
+        outlet = self._outlet(host, device)
+        is_on = outlet not in self.devices.outlets_off if outlet else self.world.hosts[host].powered
+        return is_on and host not in self.devices.confused
 
     async def _reach(self, device: FenceDevice, timeout_s: float) -> str:
+        """Sends one request, and returns the device's host."""
         host, devices = device.options.get(PLUG, ""), self.devices
-        is_dead = host in devices.dead or device.agent in devices.dead_agents
-        if is_dead or host not in self.world.hosts:
-            await asyncio.sleep(min(timeout_s, _DEAD_DEVICE_S))
-            raise DeviceError(f"{device.agent} cannot connect to its device")
-        return host
+        tries_s = _TCP_TRIES_S if device.agent == "fence_redfish" else IPMI_TRIES_S
+        for sent_s, next_s in pairwise(tries_s):
+            is_dead = host in devices.dead or device.agent in devices.dead_agents
+            if host in self.world.hosts and not is_dead:
+                await asyncio.sleep(devices.login_s)
+                password = device.options.get("password", "")
+                if devices.passwords.get(host, password) != password:
+                    raise DeviceError(f"the device of {device.agent} has refused the login")
+                return host
+            if sent_s < timeout_s:
+                await asyncio.sleep(next_s - sent_s)
+        raise DeviceError(f"{device.agent} cannot connect to its device")
+
+
+@asynccontextmanager
+async def _limit(device: FenceDevice, timeout_s: float) -> AsyncIterator[None]:
+    try:
+        async with asyncio.timeout(timeout_s):
+            yield
+    except TimeoutError:
+        raise DeviceError(f"{device.agent} did not finish within {timeout_s:.0f} s") from None

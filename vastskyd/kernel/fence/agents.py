@@ -9,6 +9,7 @@ import math
 import os
 import re
 import secrets
+import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
@@ -19,7 +20,7 @@ from vastskyd.kernel import subprocesses
 from vastskyd.kernel.fence import options as fence_options
 from vastskyd.kernel.fence.secret_options import separate_secrets
 from vastskyd.kernel.subprocesses import Outcome
-from vastskyd.model.cluster.pairs import FenceDevice
+from vastskyd.model.cluster.pairs import IPMI_AGENTS, FenceDevice
 from vastskyd.model.errors import DeviceError, InvalidError
 from vastskyd.model.ids import NodeId
 
@@ -30,6 +31,8 @@ _STOP_TIMEOUT_S: Final = 10.0
 _OUTPUT_MAX_BYTES: Final = 256 * 1024
 _MESSAGE_LENGTH_MAX: Final = 400
 _STATUS_OFF: Final = 2
+# ipmitool waits longer than this for a controller that does not answer.
+_REFUSAL_S: Final = 2.0
 
 _PROPERTIES: Final = (
     # Agents copy their messages to syslog, and some of these quote options.
@@ -48,7 +51,7 @@ _FORKING: Final = "--service-type=forking"
 _OPEN_SECRETS: Final = "exec 3</proc/$CALLER/fd/{}; "  # see secret_options.py
 _LOG_PREFIX: Final = re.compile(r"^([\d:, -]+ [A-Z]+: |[A-Z]+:root:)")
 _PACKAGES: Final = {
-    "|".join(fence_options.IPMI_AGENTS): "fence-agents-ipmilan",
+    "|".join(IPMI_AGENTS): "fence-agents-ipmilan",
     r"fence_ilo\d_ssh": "fence-agents-ilo-ssh",
     "fence_ilo": "fence-agents-ilo2",
     "fence_lindypdu": "fence-agents-lindy-pdu",
@@ -94,13 +97,20 @@ class FenceAgentUnits:
             )
 
     async def is_on(self, device: FenceDevice, timeout_s: float) -> bool:
+        began_s = time.monotonic()
         answer = await self._ask(device, "status", timeout_s)
         if answer.status == 0:
             return True
         # Status 2 also means invalid arguments, or that Python cannot open the agent.
         if answer.status == _STATUS_OFF and "Status: OFF" in answer.output.splitlines():
             return False
-        raise self._failure(device, "status", answer)
+        error = self._failure(device, "status", answer)
+        if device.agent in IPMI_AGENTS and time.monotonic() - began_s < _REFUSAL_S:
+            raise DeviceError(
+                f"{error.message}; the controller has probably refused the login, so check the"
+                " options username, password and cipher"
+            )
+        raise error
 
     async def power_off(self, device: FenceDevice, timeout_s: float) -> None:
         answer = await self._ask(device, "off", timeout_s)  # it polls until the power is off

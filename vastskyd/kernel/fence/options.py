@@ -12,12 +12,9 @@ from urllib.parse import quote, quote_plus
 
 import msgspec
 
-from vastskyd.model.cluster.pairs import FenceDevice, check_devices
+from vastskyd.model.cluster.pairs import IPMI_AGENTS, FenceDevice, check_devices
 from vastskyd.model.errors import InvalidError
 
-IPMI_AGENTS: Final = frozenset(
-    f"fence_{name}" for name in ("ipmilan", "ipmilanplus", "idrac", "ilo3", "ilo4", "ilo5", "imm")
-)
 PASSWORDS: Final = ("password", "passwd")
 _IPMI_PASSWORD_MAX_BYTES: Final = 20  # ipmitool would silently truncate a longer one
 

@@ -12,8 +12,8 @@ from typing import Final
 
 import msgspec
 
-from vastskyd.kernel.fence.options import IPMI_AGENTS, PASSWORDS
-from vastskyd.model.cluster.pairs import FenceDevice
+from vastskyd.kernel.fence.options import PASSWORDS
+from vastskyd.model.cluster.pairs import IPMI_AGENTS, FenceDevice
 from vastskyd.model.errors import DeviceError
 
 _SNMP_AGENTS: Final = re.compile(r"fence_(\w+_snmp|emerson|ibmblade|intelmodular|ipdu|lindypdu)")

@@ -1,18 +1,26 @@
 """Defines the fence devices of a pair: the only manager and its standby manager."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from itertools import combinations, groupby
 from typing import Final
+
+from msgspec.structs import replace
 
 from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.record import SparseRecord
 
-DEVICES_MAX: Final = 2
+STEPS_MAX: Final = 2
+# A management controller, and the outlets of four power supplies.
+DEVICES_MAX: Final = 5
 OPTIONS_MAX: Final = 32
 OPTION_LENGTH_MAX: Final = 1024
 
 TAKE_OVER: Final = "`vastskyctl cluster take-over`"
+IPMI_AGENTS: Final = frozenset(
+    f"fence_{name}" for name in ("ipmilan", "ipmilanplus", "idrac", "ilo3", "ilo4", "ilo5", "imm")
+)
 
 _AGENT = re.compile(r"fence_[a-z0-9_]{1,40}")
 _OPTION = re.compile(r"[A-Za-z][A-Za-z0-9_.-]{0,63}")
@@ -37,35 +45,63 @@ class FenceDevice(SparseRecord):
         return is_same and self.agent == other.agent
 
 
+Step = tuple[FenceDevice, ...]
+"""Devices that are switched, confirmed and tested together, such as the outlets of one host."""
+
+
+def as_steps(devices: Sequence[FenceDevice]) -> list[Step]:
+    """Groups consecutive devices that have the same agent."""
+    return [tuple(step) for _, step in groupby(devices, lambda each: each.agent)]
+
+
+def switch_alike(first: Sequence[FenceDevice], second: Sequence[FenceDevice]) -> bool:
+    return len(first) == len(second) and all(map(FenceDevice.switches_like, first, second))
+
+
 class HostFence(SparseRecord):
     node: NodeId
     device: FenceDevice
     tested: bool = False
     """It has switched this host off. A device of another host would confirm a power-off too."""
+    with_previous: bool = False
+    """It belongs to the step of the host's previous device."""
 
 
 class Pair(SparseRecord):
-    """Exists while the cluster has a standby manager. Earlier releases refuse a database with this
-    kind of record, and must do so, because they would not wait for the standby."""
+    """Exists while the cluster has a standby manager, or may get it back."""
 
     fences: tuple[HostFence, ...] = ()
     """Each host's devices are tried in this order."""
+    suspended: tuple[NodeId, ...] = ()
+    """The two hosts, while a change of the managers has interrupted the pair. It resumes if that
+    change fails."""
 
     def fences_of(self, node: NodeId) -> list[HostFence]:
         return [each for each in self.fences if each.node == node]
 
-    def tested_devices(self, node: NodeId) -> list[FenceDevice]:
-        return [each.device for each in self.fences_of(node) if each.tested]
+    def steps(self, node: NodeId) -> list[Step]:
+        steps: list[Step] = []
+        for each in self.fences_of(node):
+            steps.append((*(steps.pop() if each.with_previous else ()), each.device))
+        return steps
+
+    def tested_steps(self, node: NodeId) -> list[Step]:
+        tested = [each.device for each in self.fences_of(node) if each.tested]
+        return [step for step in self.steps(node) if all(each in tested for each in step)]
 
     @property
     def is_fenced(self) -> bool:
         """Whether each of the two hosts can switch the other off."""
-        return len({each.node for each in self.fences if each.tested}) == 2
+        return not self.suspended and len({each.node for each in self.fences if each.tested}) == 2
 
-    def with_tested(self, node: NodeId, device: FenceDevice) -> "Pair":
-        tested = HostFence(node=node, device=device, tested=True)
-        untested = HostFence(node=node, device=device)
-        return Pair(fences=tuple(tested if each == untested else each for each in self.fences))
+    def with_tested(self, node: NodeId, step: Step) -> "Pair":
+        """Ignores a step that was changed during its test."""
+        passed = step if step in self.steps(node) else ()
+        fences = (
+            replace(each, tested=True) if each.node == node and each.device in passed else each
+            for each in self.fences
+        )
+        return replace(self, fences=tuple(fences))
 
 
 def no_standby_error() -> ConflictError:
@@ -80,8 +116,13 @@ def check_devices(devices: tuple[FenceDevice, ...]) -> None:
     """Raises InvalidError for malformed devices. No message quotes a value, which may be secret."""
     if len(devices) > DEVICES_MAX:
         raise InvalidError(f"a host has at most {DEVICES_MAX} fence devices")
-    if len(devices) == DEVICES_MAX and devices[0].switches_like(devices[1]):
-        raise InvalidError("the two fence devices are the same")
+    if len(as_steps(devices)) > STEPS_MAX:
+        raise InvalidError(
+            f"a host has at most {STEPS_MAX} alternative ways to be switched off",
+            hint="list the outlets of its power supplies one after the other, with the same agent",
+        )
+    if any(first.switches_like(second) for first, second in combinations(devices, 2)):
+        raise InvalidError("two of the fence devices are the same")
     for device in devices:
         if not _AGENT.fullmatch(device.agent):
             raise InvalidError(
