@@ -20,9 +20,9 @@ from vastskyd.manager.commands.serving import INITIATORS_MAX
 from vastskyd.manager.features.backups.commands import TARGETS_MAX
 from vastskyd.manager.features.objects import creation as store_creation
 from vastskyd.manager.features.policies import POLICIES_MAX
-from vastskyd.manager.leadership.pair.fencer import QUERY_INTERVAL_S
+from vastskyd.manager.leadership.pair.fence_decision import MANAGER_TURNS, STANDBY_TURNS
+from vastskyd.manager.leadership.pair.fence_devices import QUERY_INTERVAL_S, QUERY_MAX_S
 from vastskyd.manager.leadership.pair.record_copy import COPY_MAX_BYTES
-from vastskyd.manager.leadership.pair.standby_manager import FENCE_DELAY_S
 from vastskyd.manager.restart_monitor import RESTART_S
 from vastskyd.manager.rules.legs import balance
 from vastskyd.manager.state.cluster_state import EVENTS_MAX, JOBS_MAX
@@ -50,7 +50,14 @@ from vastskyd.model.cluster.volume_settings import VolumeSettings
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.ondisk.disk_metadata import AREA_START_BYTES, EXTENTS_MAX
 from vastskyd.model.protocol.certificates import DAY_S, NODE_LIFE_S
-from vastskyd.model.protocol.pair_requests import HOLD_S, PATIENCE_S, SILENT_S, WINDOW_S
+from vastskyd.model.protocol.pair_requests import (
+    CONFIRM_S,
+    HOLD_S,
+    PATIENCE_S,
+    POWER_OFF_S,
+    SILENT_S,
+    WINDOW_S,
+)
 from vastskyd.model.record import Record
 from vastskyd.model.segment_layout import extent_length
 from vastskyd.model.state.desired_state import (
@@ -109,8 +116,11 @@ EXPECTED = {
     "fence devices per host": str(pairs.DEVICES_MAX),
     "records that a standby manager copies": format_size(COPY_MAX_BYTES),
     "the manager waits for a silent standby manager": format_duration(PATIENCE_S),
-    "a standby manager fences a silent manager": format_duration(FENCE_DELAY_S),
+    "a standby manager fences a silent manager": format_duration(STANDBY_TURNS[0][0]),
     "fence devices are queried": format_duration(QUERY_INTERVAL_S),
+    "a fence device answers a query; cuts the power; confirms that": (
+        f"{QUERY_MAX_S:g} s; {POWER_OFF_S:g} s; {CONFIRM_S:g} s"
+    ),
     "snapshots per volume": str(SNAPSHOTS_MAX),
     "clones in progress per volume": str(CLONES_MAX),
     "data networks": str(ADDRESSES_MAX),
@@ -210,6 +220,9 @@ def test_numbers_in_the_notes_match_the_code() -> None:
     assert f"for {HOLD_S:g} s" in said["the manager waits for a silent standby manager"][1]
     assert f"for {SILENT_S:g} s" in said["the manager waits for a silent standby manager"][1]
     assert f"within {WINDOW_S:g} s" in said["a standby manager fences a silent manager"][1]
+    hung_s = MANAGER_TURNS[1][0], STANDBY_TURNS[1][0]
+    assert f"{hung_s[0]:g} s if it" in said["the manager waits for a silent standby manager"][1]
+    assert f"{hung_s[1]:g} s if it" in said["a standby manager fences a silent manager"][1]
     days = int(join._VALID_MAX_S / DAY_S)
     assert f"{days} d at most" in said["join token lifetime"][1]
     (valid,) = (param for param in token.params if param.name == "valid_s")

@@ -21,12 +21,14 @@ from vastskyd.model.errors import InvalidError, VastskyError
 from vastskyd.node.credentials import Credentials
 from vastskyd.node.daemon import Host
 from vastskyd.node.shutdown.deactivation import let_go
-from vastskyd.node.systemd import journal_handler, watchdog_interval_s
+from vastskyd.node.systemd import journal_handler, watchdog_limit_s
 from vastskyd.ports.unexpected_errors import ErrorLog, as_vastsky_error
 from vastskyd.transports.nbd.sockets import SOCKETS
 from vastskyd.xmlrpc.service import xmlrpc_listener
 
 log = logging.getLogger("vastskyd")
+
+_STATUS_S = 10.0
 
 
 def let_volumes_go() -> None:
@@ -156,9 +158,12 @@ async def _run(host: Host, xmlrpc: HttpListener, calls: CallClient) -> None:
 async def _keep_watchdog(host: Host) -> None:
     """Regularly sends the host's status and the watchdog notification to systemd. While a service
     hangs, omits the notification, so that systemd restarts vastskyd."""
-    interval_s = watchdog_interval_s()
+    limit_s = watchdog_limit_s(is_fenced=False)
     logged: set[str] = set()
     while True:
+        if (wanted_s := watchdog_limit_s(is_fenced=host.is_fenced_if_hung())) != limit_s:
+            limit_s = wanted_s
+            notify(f"WATCHDOG_USEC={round((limit_s or 0) * 1e6)}")
         stuck = host.stuck()
         for name in stuck.keys() - logged:
             log.critical("%s: hung for %.0f s; waiting for systemd's watchdog", name, stuck[name])
@@ -167,7 +172,7 @@ async def _keep_watchdog(host: Host) -> None:
             notify(f"STATUS=stuck: {', '.join(sorted(stuck))}")
         else:
             notify(f"WATCHDOG=1\nSTATUS={_status_text(host)}")
-        await asyncio.sleep(interval_s)
+        await asyncio.sleep(limit_s / 3 if limit_s else _STATUS_S)
 
 
 def _status_text(host: Host) -> str:

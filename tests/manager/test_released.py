@@ -165,7 +165,7 @@ def test_a_pair_with_its_fence_devices_and_files(version: str, tmp_path: Path) -
     cluster = sample(version, "faults")["pair"]
     records = records_after(version, "pair")
     assert records.the_pair().is_fenced
-    assert records.the_pair().tested_devices("n1")[0].options["plug"] == "n1"
+    assert records.the_pair().tested_steps("n1")[0][0].options["plug"] == "n1"
     assert records.the_cluster().standby_manager == "n2"
     assert [each["standby_manager"] for each in cluster["identities"]] == ["n2", "n2"]
     unpack_directory(cluster["files"], tmp_path)

@@ -147,8 +147,31 @@ class OneLoop:
     def stuck(self) -> dict[str, float]:
         return self.progress.stuck()
 
+    def is_fenced_if_hung(self) -> bool:
+        return False
+
     def local(self) -> LocalView:
         return LocalView(version="1", node="", cluster_name="", roles=(), connected=False)
+
+
+@pytest.mark.parametrize(("limit", "expected"), [("30000000", [10, 30]), ("", [])])
+def test_the_watchdog_is_shorter_while_a_hang_would_cost_a_fence(
+    monkeypatch: pytest.MonkeyPatch, limit: str, expected: list[int]
+) -> None:
+    monkeypatch.setenv("WATCHDOG_USEC", limit)
+    told: list[str] = []
+
+    async def main() -> None:
+        now_s, host = asyncio.get_running_loop().time, OneLoop()
+        monkeypatch.setattr(program, "notify", told.append)
+        monkeypatch.setattr(host, "is_fenced_if_hung", lambda: 15 < now_s() < 50)
+        task = asyncio.create_task(program._keep_watchdog(cast(Host, host)))
+        await asyncio.sleep(100)
+        task.cancel()
+
+    loop.run(main(), LIMIT_S)
+    limits = [each for each in told if each.startswith("WATCHDOG_USEC")]
+    assert limits == [f"WATCHDOG_USEC={each}000000" for each in expected]
 
 
 def test_stuck_host_stops_notifying_systemd(

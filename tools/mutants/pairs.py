@@ -102,6 +102,21 @@ MUTANTS = (
         _RETURNING + "a_waiting_volume_keeps_the_size_that_the_former_manager_gave_it",
     ),
     mutant(
+        "pair-outlets-together",
+        "outlets that were switched off at different times confirm a power-off",
+        _PAIR + "fence_devices.py",
+        ("if len(step) > 1 and not", "if False and not"),
+        "tests/sim/pair/test_fence_devices.py::test_outlets_that_were_never_off_together_confirm_"
+        "nothing",
+    ),
+    mutant(
+        "pair-turns",
+        "both hosts send their orders at the same time",
+        _PAIR + "fence_decision.py",
+        ("start_s <= standing.quiet_s < end_s", "start_s <= standing.quiet_s"),
+        "tests/manager/test_fence_decision.py",
+    ),
+    mutant(
         "pair-release",
         "a standby that shuts down keeps its hold, so that the manager fences it",
         _PAIR + "standby_manager.py",

@@ -406,6 +406,9 @@ class ClusterNode:
         """Returns this host's own problems. Works without the manager."""
         return (*self.progress.problems(), *(self.pair.problems() if self.pair else ()))
 
+    def stuck(self) -> dict[str, float]:
+        return self.progress.stuck() | (self.pair.stuck() if self.pair else {})
+
     async def _depart(self) -> None:
         await self.departure.begun.wait()
         async with asyncio.TaskGroup() as group:

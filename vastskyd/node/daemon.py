@@ -529,7 +529,10 @@ class Host:
 
     def stuck(self) -> dict[str, float]:
         """Returns the hung loops, with the seconds since each last made progress."""
-        return {} if self._member is None else self._member.progress.stuck()
+        return {} if self._member is None else self._member.stuck()
+
+    def is_fenced_if_hung(self) -> bool:
+        return bool(self._member and self._member.pair and self._member.pair.is_fenced)
 
     async def changed(self) -> None:
         await self._view_changed.wait()

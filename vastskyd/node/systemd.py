@@ -1,22 +1,27 @@
-"""Reads systemd's watchdog interval, and writes vastskyd's log to the journal.
+"""Reads systemd's watchdog limit, and writes vastskyd's log to the journal.
 
 Structured journal fields need systemd-python, the `journal` extra. Without it the journal receives
 each message and its priority through stderr.
 """
 
 import logging
+import math
 import os
 import sys
 
-_WATCHDOG_DEFAULT_S = 10.0
+# Leaves ten seconds for a restart, before the manager fences a hung standby manager.
+_FENCED_WATCHDOG_S = 10.0
 _SYSLOG_PRIORITIES = {logging.CRITICAL: 2, logging.ERROR: 3, logging.WARNING: 4, logging.INFO: 6}
 _SYSLOG_DEBUG = 7
 
 
-def watchdog_interval_s() -> float:
-    """Returns a third of the unit's WatchdogSec."""
+def watchdog_limit_s(*, is_fenced: bool) -> float | None:
+    """Returns the unit's WatchdogSec, or less on a host that is switched off if its vastskyd hangs.
+    Returns None without a watchdog."""
     allowed_us = os.environ.get("WATCHDOG_USEC", "")
-    return int(allowed_us) / 3e6 if allowed_us.isdigit() else _WATCHDOG_DEFAULT_S
+    if not allowed_us.isdigit():
+        return None
+    return min(int(allowed_us) / 1e6, _FENCED_WATCHDOG_S if is_fenced else math.inf)
 
 
 def _is_journal(stream: int) -> bool:

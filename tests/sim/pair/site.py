@@ -9,6 +9,7 @@ import pytest
 from tests.sim import runs
 from tests.sim.certified import CertifiedCluster
 from tests.sim.disaster import ledger, site
+from tests.sim.moves import add_disk
 from tests.sim.shapes import all_roles
 from vastskyd.config.settings import Timeouts
 from vastskyd.manager.state.cluster_state import Transaction, load
@@ -156,6 +157,56 @@ class PairSite(site.Site):
         self.boot(host)
         await asyncio.sleep(1)
 
+    async def stop_daemon(self, host, down_s=0.0):
+        """Stops vastskyd cleanly, as `systemctl restart` and an upgrade do."""
+        if (daemon := self.world.daemons.get(host)) and (pair := self.members[host].pair):
+            await asyncio.wait([daemon.door.spawn(pair.prepare_stop())])
+        self.world.kill_daemon(host, down_s)
+
+    async def hang(self, host, for_s=math.inf):
+        """Hangs the host's disks and its vastskyd, but not its kernel, until it is reset."""
+        machine, end_s = self.world.hosts[host], self.world.now_s() + for_s
+        kernel = machine.kernel
+        self.world.kill_daemon(host, down_s=1e6)
+        for each in machine.media:
+            each.slow_s = min(for_s, 1e5)
+        while self.world.now_s() < end_s:
+            if not (machine.powered and machine.kernel is kernel):
+                break
+            await asyncio.sleep(0.5)
+        for each in machine.media:
+            each.slow_s = 0.0
+        self.world.start_again(host)
+
+    async def fail_disk(self, host):
+        """Returns the disk's ID once no volume relies on it."""
+        (disk,) = self.state().disks_of(host)
+        self.world.hosts[host].media[0].failed = True
+
+        def is_noted():
+            records = self.state()
+            legs = (
+                leg for v in records.volumes.values() for s in v.segments for leg in s.in_sync()
+            )
+            return all(records.disk_of(leg).id != disk.id for leg in legs)
+
+        for name in self.ledger.volumes:
+            await self.write_on(self.attached_on(name), name)
+        await self.until("the legs have left their sets", 120, is_noted)
+        return disk.id
+
+    async def replace_disk(self, host, disk):
+        await add_disk(self, host)
+        await self.ctl(f"disk retire {disk} --no-wait")
+
+    async def outage(self, duration_s, *, with_devices=False):
+        """Interrupts the network between the hosts, which keep their carrier."""
+        self.devices.dead.update(OTHER if with_devices else ())
+        self.world.partition(self.standby)
+        await asyncio.sleep(duration_s)
+        self.devices.dead.clear()
+        self.world.heal()
+
     async def take_over(self, host, *, force=False):
         """Like the real command, it returns when the host leads."""
         taken = await self.answer(host, requests.TakeOver(force=force))
@@ -197,6 +248,10 @@ class PairSite(site.Site):
                 return True
             await asyncio.sleep(0.1)
         return False
+
+    async def write_once(self, host, volume):
+        """Returns whether a write is acknowledged."""
+        return await self._write_until_acknowledged(host, volume, 0.05)
 
     async def write_on(self, host, *volumes, within_s=60):
         """Returns how long it takes until the host has acknowledged a write to each volume."""

@@ -92,6 +92,8 @@ class PairStorm(PairSite):
         self.is_truthful = mode is not Mode.WRONG
         self.ledger = Ledger(self.world, (*SERVED, SHARED)[: rng.choice((2, 3))], ())
         self.has_disk_faults = rng.random() < 0.3
+        self._has_failed_disk = self.has_disk_faults and self.is_truthful and seed % 2 == 0
+        self._failed_disk = ("", "")  # its host and its ID
         self._managers = Managers(self, self.counts, may_split=not self.is_truthful)
         self._repairs: list[asyncio.Task[None]] = []
         self._kept_off: set[str] = set()
@@ -146,6 +148,10 @@ class PairStorm(PairSite):
                 assert not result.code, result.output
         await self.await_health()
         self.counts.clear()
+        if self._has_failed_disk:
+            host = rng.choice(list(OTHER))
+            self._failed_disk = host, await self.fail_disk(host)
+            self.counts["failed disks"] += 1
         self.devices.take_s = lambda: (some_s(rng, 0.2, 50), some_s(rng, 0.2, 8))
 
     def _change_identity(self, identity: Identity) -> None:
@@ -211,6 +217,10 @@ class PairStorm(PairSite):
             self._cut_cable_and_crash: 3,
             self._boot_in_isolation: 3,
             self._kill_daemon: 2,
+            self._stop_daemon: 1,
+            self._hang: 2,
+            self._maintain: 2,
+            self._cut_switch: 3 * is_fenced,
             self._freeze: 2,
             self._shut_down: 3,
             self._shut_down_both: 2,
@@ -294,6 +304,19 @@ class PairStorm(PairSite):
 
     async def _kill_daemon(self, host: str) -> None:
         self.world.kill_daemon(host, some_s(self.rng, 0.1, 60))
+
+    async def _stop_daemon(self, host: str) -> None:
+        await self.stop_daemon(host, some_s(self.rng, 0.1, 60))
+
+    async def _hang(self, host: str) -> None:
+        await self.hang(host, some_s(self.rng, 5, 120))
+
+    async def _maintain(self, host: str) -> None:
+        """The window is short, because the manager may be unreachable when it should end."""
+        await self.run(host, f"node maintain {host} --duration 2m --no-wait")
+
+    async def _cut_switch(self, _: str) -> None:
+        await self.outage(some_s(self.rng, 2, 60), with_devices=True)
 
     async def _freeze(self, host: str) -> None:
         self.world.freeze(host)
@@ -393,6 +416,7 @@ class PairStorm(PairSite):
             await asyncio.sleep(5)
             self.world.check()
             await self._restore_settings()
+            await self._replace_failed_disk()
             status = await self.shown_status()
             await self._delete_lost_clones(status)
             await self._recover_again(status)
@@ -408,6 +432,12 @@ class PairStorm(PairSite):
         for name in self.ledger.volumes:
             if (name == SHARED or self.counts["recoveries"]) and not self.owner(name):
                 await self._request(self.manager, requests.AttachVolume(volume=name, head="n1"))
+
+    async def _replace_failed_disk(self) -> None:
+        host, disk = self._failed_disk
+        if disk and await self.is_synchronized():
+            self._failed_disk = ("", "")
+            await self.replace_disk(host, disk)
 
     async def _delete_lost_clones(self, status: views.ClusterStatus | None) -> None:
         """After a wrong answer, the source may have continued without the clone's snapshot."""

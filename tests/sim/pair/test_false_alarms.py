@@ -26,10 +26,24 @@ def set_carrier(site, *hosts, is_up):
 @either_host
 @fenced
 async def test_a_restart_of_vastskyd_costs_no_fence(site, host, down_s):
-    site.world.kill_daemon(host, down_s)
+    await site.stop_daemon(host, down_s)
     await asyncio.sleep(down_s)
     for name in ("a", "b"):
         assert await site.write_on(site.attached_on(name), name) < 1
+    await expect_fences(site)
+
+
+@either_host
+@fenced
+async def test_a_killed_vastskyd_that_restarts_in_time_costs_no_fence(site, host):
+    site.world.kill_daemon(host, down_s=15)
+    await expect_fences(site)
+
+
+@fenced
+async def test_a_standby_that_has_stopped_unheard_costs_no_fence(site):
+    await site.stop_daemon("n2", down_s=10)
+    await site.stop_daemon("n1", down_s=LONG_S)
     await expect_fences(site)
 
 
@@ -39,7 +53,7 @@ async def test_a_restart_of_vastskyd_costs_no_fence(site, host, down_s):
 @fenced
 async def test_an_upgrade_costs_no_fence(site, host, apart_s):
     for each in (host, OTHER[host]):
-        site.world.kill_daemon(each, down_s=20)
+        await site.stop_daemon(each, down_s=20)
         await asyncio.sleep(apart_s)
     await expect_fences(site)
 
@@ -123,8 +137,8 @@ async def test_a_manager_without_a_carrier_loses_to_its_standby(site):
 @fenced
 async def test_a_standby_without_a_carrier_does_not_fence(site):
     set_carrier(site, "n1", is_up=False)
-    site.world.power_cut("n2")
+    site.world.freeze("n2")
     await site.stays_passive("n1")
     set_carrier(site, "n1", is_up=True)
-    site.boot("n2")
+    site.world.thaw("n2")
     await expect_fences(site)

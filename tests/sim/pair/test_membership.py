@@ -215,8 +215,21 @@ async def test_the_ca_is_renewed_across_a_takeover(site, step):
 async def test_only_the_other_head_becomes_the_standby(site):
     request = requests.SetStandbyManager
     assert "head role" in await site.refusal("n1", request(node="s1"))
-    assert "is the manager" in await site.refusal("n1", request(node="n1"), InvalidError)
     assert not (await site.answer("n1", request(node="n2"))).changed
+    await site.answer("n1", request(node=""))
+    await asyncio.sleep(10)
+    assert "is the manager" in await site.refusal("n1", request(node="n1"), InvalidError)
+    site.is_paired = False
+
+
+@paired(fenced=True)
+async def test_the_command_that_set_the_pair_up_is_repeatable_after_a_takeover(site):
+    assert site.manager == "n2"
+    shown = await site.ctl("cluster set --standby-manager n2")
+    assert "n1 is the standby manager" in shown
+    assert "nothing changed" in shown
+    assert not (await site.answer("n1", requests.SetStandbyManager(node="n2"))).changed
+    assert site.state().the_pair().is_fenced
 
 
 @paired()
@@ -248,18 +261,42 @@ async def test_settings_users_targets_keys_and_tokens_survive_a_takeover(site):
     site.boot("n1")
 
 
-@paired(fenced=True)
-async def test_the_pair_is_set_up_again_after_a_tiebreaker_has_failed(site):
-    async def shows(text):
-        return text in (await site.run(site.manager, "status")).output
-
-    standby = site.standby
-    site.world.shared.outdated = {"n3"}
+async def fail_to_add_tiebreaker(site, fault):
+    if fault == "etcd":
+        site.world.shared.outdated = {"n3"}
     await join(site, site.add_spare(site.manager), "--role head")
-    await site.until("status reports the failure", 300, partial(shows, "could not become the"))
-    assert not site.state().pair
-    await site.ctl("node remove n3")
+    await site.until("the change begins", 30, lambda: site.state().the_pair().suspended)
+    if fault == "power":
+        site.world.power_cut("n3")
+
+
+@pytest.mark.default_cases("power")
+@pytest.mark.parametrize("fault", ["power", "etcd"])
+@paired(fenced=True)
+async def test_the_pair_resumes_with_its_devices_after_a_tiebreaker_has_failed(site, fault):
+    async def is_automatic():
+        return (status := await site.shown_status()) and status.automatic_takeover
+
+    manager, standby = site.manager, site.standby
+    await fail_to_add_tiebreaker(site, fault)
+    await site.until("the pair resumes", 400, is_automatic)
     site.world.power_cut("n3")
+    site.world.power_cut(manager)
+    assert await site.write_on(standby, "a", "b") < 24
+    await site.until("the former manager is back", 120, site.is_synchronized)
+    await site.ctl("node remove n3")
+    await site.answer(site.manager, requests.RenewCa())
     site.destroyed.add("n3")
-    await site.until("status has the command", 60, partial(shows, f"--standby-manager {standby}`"))
-    await pair_with(site, standby)
+
+
+@paired(fenced=True)
+async def test_a_suspended_pair_that_is_ended_does_not_resume(site):
+    await fail_to_add_tiebreaker(site, "power")
+    await asyncio.sleep(10)
+    await site.ctl("cluster set --no-standby-manager")
+    await site.until("the change ends", 400, lambda: not site.state().the_cluster().new_managers)
+    await asyncio.sleep(60)
+    assert not site.state().pair
+    site.boot("n3")
+    await site.until("there are three managers", 900, lambda: site.state().the_cluster().managers)
+    site.is_paired = False

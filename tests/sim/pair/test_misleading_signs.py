@@ -35,7 +35,7 @@ def test_a_device_that_shows_a_running_host_as_off_is_reported_and_not_used():
 
 
 @pytest.mark.parametrize("hung", ["manager", "standby"])
-def test_a_hung_daemon_with_a_full_backlog_costs_no_fence(hung, monkeypatch):
+def test_a_full_backlog_does_not_hasten_the_fence_of_a_hung_daemon(hung, monkeypatch):
     is_silent = SimPeers.is_silent
 
     async def ignores_the_daemon_s_port(peers, addresses, port, for_s):
@@ -47,7 +47,7 @@ def test_a_hung_daemon_with_a_full_backlog_costs_no_fence(hung, monkeypatch):
 
     async def story(site):
         monkeypatch.setattr(SimPeers, "is_silent", ignores_the_daemon_s_port)
-        site.world.kill_daemon(getattr(site, hung), down_s=60)
+        site.world.kill_daemon(getattr(site, hung), down_s=15)
         await asyncio.sleep(60)
         monkeypatch.undo()
         assert not site.devices.fences

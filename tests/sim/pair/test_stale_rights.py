@@ -139,8 +139,7 @@ def test_a_booted_manager_does_not_wait_for_a_standby_that_has_forgotten_the_pai
 def test_stopping_the_standby_s_daemon_ends_the_long_hold_and_costs_no_fence():
     async def story(site):
         standby = site.standby
-        await site.world.daemons[standby].door.spawn(site.members[standby].pair.prepare_stop())
-        site.world.kill_daemon(standby, down_s=3600)
+        await site.stop_daemon(standby, down_s=3600)
         async with asyncio.timeout(5):
             await site.answer(site.manager, requests.SetClusterCopies(copies=1))
         site.world.power_cut(standby)

@@ -282,7 +282,8 @@ def fail(names: tuple[str, ...], options: RequestOptions) -> None:
 @option("--role", "roles", field=requests.SetNode.roles, multiple=True, type=Choice(Role))
 @click.option("--fence", "agents", multiple=True, metavar="AGENT", shell_complete=fence_agents,
               help="The fence agent of a device that switches the node's power, such as"
-              " fence_ipmilan. Repeat it for a second device.")  # fmt: skip
+              " fence_ipmilan. Repeat it for further devices. Consecutive ones with the same agent,"
+              " such as the outlets of two power supplies, are switched together.")  # fmt: skip
 @click.option("--fence-options-file", "files", multiple=True, metavar="FILE", callback=not_empty,
               type=click.Path(allow_dash=True, readable=False),
               help="Read the options of that agent from FILE, or from standard input if FILE is -."

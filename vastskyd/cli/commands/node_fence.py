@@ -83,7 +83,8 @@ def fence(name: str, device: int | None, dry_run: bool, yes: bool) -> None:
 
     Run this on the other host of the pair, once for each device: a device is used only after it has
     passed. NODE stops without a shutdown, and its services fail over. If it is the manager, this
-    host takes over.
+    host takes over. Consecutive devices with the same agent are tested together. The test fails
+    if a device is too slow for a takeover; NODE is switched on again in any case.
 
     \b
     Examples:

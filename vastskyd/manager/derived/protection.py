@@ -19,6 +19,7 @@ from vastskyd.manager.rules.hosts.switch_off import legs_of, needs_manager, unav
 from vastskyd.manager.state.absences import is_released, is_restarting
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import awaited_hosts, first_report_left_s
+from vastskyd.manager.state.managers.pair import is_takeover_automatic
 from vastskyd.manager.state.services import lists_own_head
 from vastskyd.manager.state.space.racks import count_racks
 from vastskyd.manager.state.space.shortage import join_names
@@ -63,7 +64,7 @@ def indispensable_for(context: PlanningContext, node: Node) -> list[str]:
 def blocking_manager(context: PlanningContext) -> str:
     """Returns the only manager if it has legs that a head cannot drop without a manager."""
     cluster = context.records.the_cluster()
-    if context.records.the_pair().is_fenced:
+    if is_takeover_automatic(context):
         return ""
     node = context.records.nodes[cluster.manager]
     legs = () if cluster.managers else islice(legs_of(context, node), _EXAMINED_MAX)

@@ -46,7 +46,7 @@ from vastskyd.manager.state.context import (
     placement_policy,
 )
 from vastskyd.manager.state.encryption import allows_transport
-from vastskyd.manager.state.managers.pair import copy_condition
+from vastskyd.manager.state.managers.pair import copy_condition, is_takeover_automatic
 from vastskyd.manager.state.services import service_state
 from vastskyd.manager.state.space.capacity import explain_volume
 from vastskyd.manager.state.space.disk_classes import check_class
@@ -160,7 +160,7 @@ def show_status(context: PlanningContext, request: ShowStatus) -> ClusterStatus:
         service_states=_count_services(context),
         standby_manager=cluster.standby_manager,
         standby_copy=copy_condition(context).value if cluster.standby_manager else "",
-        automatic_takeover=state.the_pair().is_fenced,
+        automatic_takeover=is_takeover_automatic(context),
     )
 
 

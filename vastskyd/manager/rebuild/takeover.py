@@ -23,7 +23,7 @@ from vastskyd.model.cluster.disks import Disk, DiskState, ExtentState
 from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.histories import History, latest, next_history
 from vastskyd.model.cluster.manager_records import Generation
-from vastskyd.model.cluster.pairs import FenceDevice
+from vastskyd.model.cluster.pairs import Step
 from vastskyd.model.cluster.records import Segment, Volume
 from vastskyd.model.errors import FailedError
 from vastskyd.model.ids import NodeId
@@ -116,10 +116,10 @@ def take_over(
     history: History,
     now_s: float,
     why: str,
-    tested: FenceDevice | None = None,
+    tested: Step = (),
 ) -> Transaction:
     """Returns the changes to the copy. If that is outdated, they lead to recovery mode. `tested` is
-    a device that has just passed its test on the manager's host."""
+    the devices that have just passed their test on the manager's host."""
     context = _context(copy, now_s)
     records, cluster = context.records, copy.the_cluster()
     former, new = records.nodes[cluster.manager], records.nodes[cluster.standby_manager]
@@ -133,7 +133,7 @@ def take_over(
         records.update(disk, history=cluster.history.number)  # its metadata names that one
     history = next_history(latest(cluster.history, history), new.id, now_s, cluster.sealing_key)
     records.update(cluster, manager=new.id, standby_manager=former.id, history=history)
-    if tested is not None:
+    if tested:
         records.put(records.the_pair().with_tested(former.id, tested))
     number = generation_after_rebuild(first_revision(copy.term or 0))
     witnesses = (each.id for each in records.nodes.values() if not each.unseen)

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 
 from vastskyd.model.api.requests import ChangeRequest
-from vastskyd.model.cluster.pairs import FenceDevice
+from vastskyd.model.cluster.pairs import Step
 from vastskyd.model.ids import JobId, NodeId
 
 
@@ -37,8 +37,8 @@ class KeepCa(ChangeRequest):
 
 
 class NoteFenced(ChangeRequest):
-    """Records that this device has switched the standby manager off. Answer: Done."""
+    """Records that these devices have switched the standby manager off. Answer: Done."""
 
     node: NodeId
-    device: FenceDevice
+    step: Step
     is_test: bool = False

@@ -21,6 +21,10 @@ WINDOW_S: Final = 40.0
 """The standby relies on such a poll for this long. The hosts' clocks may run at different rates."""
 SILENT_S: Final = 3.5
 """A host counts as silent after this time, in which TCP repeats a lost connection request twice."""
+POWER_OFF_S: Final = 6.5
+"""A fence device must cut the power within this time, before the other host has its turn."""
+CONFIRM_S: Final = 11.0
+"""It must confirm that within this time, which the window leaves after a hang of the manager."""
 
 Change = tuple[str, str, bytes | None]
 """A record's kind, key and content, which is None if the record was deleted."""
@@ -60,6 +64,9 @@ class RecordChanges(Record):
     """Nothing acts on a later commit until the standby has confirmed it, or its hold has ended."""
     handed_over: bool = False
     """The manager has stopped, and does not lead again until the standby has a new copy."""
+    announces_stop: bool = False
+    """If the manager's vastskyd stops cleanly, its last answer lacks this. Until then, the standby
+    takes a vastskyd that is gone for hung."""
     refusal: str = ""
     """Why the manager asks the standby to withdraw instead. The poll has not renewed the hold."""
 

@@ -22,3 +22,5 @@ class PairReport(SparseRecord):
     """The manager would not start again without hearing from its standby."""
     fence_faults: tuple[str, ...] = ()
     """The errors of the other host's fence devices."""
+    can_fence: bool = False
+    """A tested step of these devices has no error."""

@@ -8,7 +8,8 @@ from typing import Any
 from msgspec.structs import replace
 
 from vastskyd.manager.leadership.pair.active_manager import ActiveManager
-from vastskyd.manager.leadership.pair.fencer import QUERY_INTERVAL_S, QUERY_S, Fencer
+from vastskyd.manager.leadership.pair.fence_devices import CHECK_S, FenceDevices
+from vastskyd.manager.leadership.pair.fencer import Fencer
 from vastskyd.manager.leadership.pair.replicated_database import ReplicatedDatabase
 from vastskyd.manager.leadership.pair.replication import Replication
 from vastskyd.manager.leadership.pair.standby_manager import StandbyManager
@@ -16,7 +17,6 @@ from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.model.ages import Terms
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.identity import Identity
-from vastskyd.model.cluster.pairs import FenceDevice
 from vastskyd.model.errors import DeniedError, InvalidError, UnreachableError, VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol import pair_requests
@@ -30,9 +30,11 @@ from vastskyd.ports.watchdog import Watchdog
 
 log = logging.getLogger(__name__)
 
-_CHECK_S = QUERY_S + 10.0
+_CHECK_S = CHECK_S + 10.0
 # After a takeover, an agent would compete for the CPU with the volumes that fail over.
 _FIRST_QUERY_S = 10.0
+# Longer than Linux takes to retry a disk command that has timed out.
+_HUNG_COMMIT_S = 45.0
 
 
 class PairRole:
@@ -52,21 +54,20 @@ class PairRole:
         self._peers = peers
         self._clock = clock
         links = kernel.volume_target.linked_networks
-        self._fencer = Fencer(ports.make_agents(), peers, clock, links, self._export_port)
-        self._faults: tuple[str, ...] = ()
-        self._queried: tuple[list[FenceDevice], float] = [], 0.0
+        is_manager = identity.node == identity.manager
+        self.other = identity.standby_manager if is_manager else identity.manager
+        self._devices = FenceDevices(self.other, ports.make_agents(), clock)
+        self._fencer = Fencer(self._devices, peers, clock, links, self._export_port)
         self._first_query_s = clock.monotonic_s() + _FIRST_QUERY_S
         self._replication: Replication | None = None
         self.active: ActiveManager | None = None
         self.standby: StandbyManager | None = None
         self.database = ports.database
-        if identity.node == identity.manager:
-            self.other = identity.standby_manager
+        if is_manager:
             self._replication = Replication(self.other, ports.files, clock, kernel.boot_id())
             self.database = ReplicatedDatabase(ports.database, self._replication)
             self.active = ActiveManager(identity, self._replication, self._fencer, peers, clock)
         else:
-            self.other = identity.manager
             self.standby = StandbyManager(
                 identity, ports, self._fencer, peers, clock, kernel.boot_id(), knows_later
             )
@@ -97,8 +98,9 @@ class PairRole:
                 if self.active is not None:
                     group.create_task(self._discard_copy(), name="former copy")
         finally:
-            if self._replication is not None:
-                self._replication.stop()
+            await self._side.stop()
+            await self._fencer.forget()
+            await self._devices.stop()
 
     async def _discard_copy(self) -> None:
         try:
@@ -107,7 +109,10 @@ class PairRole:
             log.warning("cannot delete the copy from before the takeover: %s", error.message)
 
     def _report(self) -> PairReport:
-        report = PairReport(fence_faults=self._faults)
+        records = self._records()
+        steps = records.the_pair().tested_steps(self.other) if records else []
+        can_fence = any(map(self._devices.works, steps))
+        report = PairReport(fence_faults=self._devices.faults(), can_fence=can_fence)
         if (replication := self._replication) is None:
             return report
         return replace(
@@ -128,22 +133,25 @@ class PairRole:
         return 0 if own is None else own.export_port
 
     async def _query_devices(self) -> None:
-        records, now_s = self._records(), self._clock.monotonic_s()
-        fences = records.the_pair().fences_of(self.other) if records else []
-        devices, (before, due_s) = [each.device for each in fences], self._queried
-        if devices != before:
-            self._faults = ()
+        records = self._records()
         node = records.nodes.get(self.other) if records else None
-        is_early = now_s < self._first_query_s and self.other not in self._peers.connected()
-        if node and devices and not is_early and (devices != before or now_s >= due_s):
-            self._queried = devices, now_s + QUERY_INTERVAL_S
-            self._faults = await self._fencer.faults(node, devices)
+
+        async def is_running() -> bool:
+            is_connected = self.other in self._peers.connected()
+            return is_connected and node is not None and not await self._fencer.is_silent(node)
+
+        is_due = self._clock.monotonic_s() >= self._first_query_s
+        if records and (is_due or self.other in self._peers.connected()):
+            fences = records.the_pair().fences_of(self.other)
+            await self._devices.monitor([each.device for each in fences], is_running)
         await self._clock.sleep(POLL_S)
 
     def problems(self) -> tuple[str, ...]:
         """Returns what only this host knows while the manager is unreachable or waits."""
         if self.standby is not None and (problem := self.standby.copy.problem):
             return (f"this standby manager has an outdated copy of the records: {problem}",)
+        if self.standby is not None and (failures := self._fencer.failures()):
+            return (f"the automatic takeover cannot switch {self.other} off: {failures[0]}",)
         if self.active is not None and self._replication and self._replication.is_waiting:
             try:
                 self.active.check_leading()
@@ -162,7 +170,7 @@ class PairRole:
                     self._replication.withdraw(request)
                     return requests.Done()
                 case pair_requests.CheckFenceDevices():
-                    await self._fencer.check(request.devices)
+                    await self._devices.check(request.devices)
                     return requests.Done()
         raise DeniedError(f"{self._identity.node} does not accept this request from {peer}")
 
@@ -181,7 +189,7 @@ class PairRole:
                 hint=f"start {other} first",
             )
         if request.node == other:
-            await self._fencer.check(request.devices)
+            await self._devices.check(request.devices)
         else:
             check = pair_requests.CheckFenceDevices(devices=request.devices)
             await self._peers.call(other, check, _CHECK_S)
@@ -206,6 +214,19 @@ class PairRole:
         await self._side.leave()
 
     async def prepare_stop(self) -> None:
-        """Keeps the manager from waiting for this host, whose vastskyd stops."""
-        if self.standby is not None:
-            await self.standby.disarm()
+        """Keeps the other host from waiting for this vastskyd, and from taking it for hung."""
+        await self._side.disarm()
+
+    def stuck(self) -> dict[str, float]:
+        """Reports a manager that still answers polls while its system disk hangs. The watchdog then
+        ends it, and the standby manager takes over unless it restarts."""
+        replication = self._replication
+        if replication and replication.must_fence and replication.blocked_s > _HUNG_COMMIT_S:
+            return {"committing": replication.blocked_s}
+        return {}
+
+    @property
+    def is_fenced(self) -> bool:
+        """Whether the other host switches this one off if its vastskyd hangs."""
+        records = self._records()
+        return records is not None and records.the_pair().is_fenced

@@ -48,6 +48,9 @@ def set_standby_manager(client: Client, node: str, options: RequestOptions) -> N
     if wants_json():
         print_json(status or client.ask(requests.ShowStatus(), views.ClusterStatus))
         return
+    if node and not outcome().changed:  # a takeover may have exchanged the roles
+        shown = status or client.ask(requests.ShowStatus(brief=True), views.ClusterStatus)
+        node = shown.standby_manager or node
     text = f"{node} is the standby manager" if node else "the cluster has no standby manager"
     text += ", and its copy of the records is synchronized" if status else ""
     summarize(text if outcome().changed else f"{text} (nothing changed)")
@@ -62,7 +65,10 @@ def _await_copy(client: Client, node: str) -> views.ClusterStatus:
         while True:
             with suppress(UnreachableError):  # the manager restarts, to begin replicating
                 status = client.ask(requests.ShowStatus(), views.ClusterStatus)
-                if status.standby_manager != node:
+                if not status.standby_manager or node not in (
+                    status.manager,
+                    status.standby_manager,
+                ):
                     raise ConflictError(
                         f"{node} is no longer the standby manager", hint="see `vastskyctl events`"
                     )

@@ -60,5 +60,6 @@ def _of_devices(context: PlanningContext, node: NodeId, other: NodeId) -> Iterat
         yield problem(
             ProblemKind.FENCE_FAILS,
             f"a fence device of {node} fails on {other}: {fault}",
-            f"check the device, its network and its options; {other} queries it every minute",
+            f"check the device, its network and its options; `vastskyctl node fence {node}"
+            f" --dry-run` on {other} queries it again",
         )

@@ -8,6 +8,7 @@ from contextlib import suppress
 import msgspec
 
 from vastskyd.manager.change_queue import EndedError
+from vastskyd.manager.leadership.pair.fence_decision import Standing, first_probe_s
 from vastskyd.manager.leadership.pair.fencer import Fencer
 from vastskyd.manager.leadership.pair.record_feed import refusal
 from vastskyd.manager.leadership.pair.replication import Replication
@@ -15,12 +16,11 @@ from vastskyd.manager.rebuild.takeover import risks_of_start
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.identity import Identity
-from vastskyd.model.cluster.pairs import FenceDevice
+from vastskyd.model.cluster.pairs import Step
 from vastskyd.model.cluster.records import Node
 from vastskyd.model.errors import ConflictError, DeniedError, VastskyError
 from vastskyd.model.protocol.manager_requests import NoteFenced
 from vastskyd.model.protocol.pair_requests import (
-    HOLD_S,
     POLL_S,
     SILENT_S,
     CheckManager,
@@ -31,11 +31,10 @@ from vastskyd.model.protocol.pair_requests import (
 from vastskyd.model.record import Record
 from vastskyd.ports.host import Clock
 from vastskyd.ports.peers import Peers
+from vastskyd.ports.tasks import cancel_all
 
 log = logging.getLogger(__name__)
 
-# A healthy standby polls twice in this time.
-_SUSPECT_S = 2 * POLL_S
 # The session with a host that is off ends after `timeouts.dead_after_s`.
 _SESSION_END_S = 120.0
 _SESSION_POLL_S = 0.1
@@ -63,6 +62,7 @@ class ActiveManager:
         self._peers = peers
         self._clock = clock
         self._fencing = asyncio.Lock()
+        self._noting: asyncio.Task[None] | None = None
 
     def _standby(self) -> Node | None:
         records = self.records()
@@ -147,63 +147,84 @@ class ActiveManager:
         whose volumes are unaffected."""
         replication = self._replication
         replication.end_term_if_abandoned()
-        quiet_s = self._clock.monotonic_s() - replication.heard_s
-        if replication.is_waiting and quiet_s >= _SUSPECT_S:
+        early_s = first_probe_s(is_manager=True) - self._standing().quiet_s
+        if replication.is_waiting and early_s <= 0:
             await self._start_without_pair()
-        if not replication.must_fence:
-            await self._clock.sleep(POLL_S)
-        elif quiet_s < _SUSPECT_S:
-            await self._clock.sleep(max(_SLEEP_MIN_S, _SUSPECT_S - quiet_s))
+        if not replication.must_fence or early_s > 0:
+            await self._fencer.forget()
+            await self._clock.sleep(max(_SLEEP_MIN_S, early_s) if early_s > 0 else POLL_S)
         elif replication.hold_left_s <= 0:
             replication.continue_alone("it has not answered, and was not switched off")
-        elif not await self._fence():
-            await self._clock.sleep(POLL_S)
+        else:
+            await self._fence_if_due()
 
-    async def _fence(self) -> bool:
-        replication, records, standby = self._replication, self.records(), self._standby()
-        heard_s = replication.heard_s
-        # A host whose vastskyd restarts or hangs still answers.
-        if records is None or standby is None or not await self._fencer.is_silent(standby):
-            return False
-        async with self._fencing:
-            if await self._fencer.is_cut_off(records):
-                return False
-            if replication.heard_s != heard_s or not replication.must_fence:
-                return False
-            devices = records.the_pair().tested_devices(standby.id)
-            device = await self._fencer.power_cycle(standby, devices, replication.hold_left_s)
-        if device is not None:
-            await self._note_power_off(device, heard_s)
-        return device is not None
-
-    async def _note_power_off(
-        self, device: FenceDevice, heard_s: float, *, is_test: bool = False
-    ) -> None:
-        """After a later poll than that at `heard_s`, the standby may have booted and have a new
-        copy, so the hold continues."""
+    def _standing(self) -> Standing:
         replication = self._replication
-        if replication.heard_s == heard_s:
-            replication.continue_alone("it was switched off", is_off=True)
-        end_s = self._clock.monotonic_s() + _SESSION_END_S
-        while self._name in self._peers.connected() and replication.heard_s == heard_s:
+        return Standing(
+            is_manager=True,
+            quiet_s=self._clock.monotonic_s() - replication.polled_s,
+            left_s=replication.hold_left_s if replication.must_fence else 0.0,
+            # It may have stopped while this host's vastskyd was down.
+            announces_stop=replication.lives > 0,
+        )
+
+    async def _fence_if_due(self) -> None:
+        replication, records, standby = self._replication, self.records(), self._standby()
+        if records is None or standby is None or self._fencing.locked():
+            await self._clock.sleep(POLL_S)
+            return
+        async with self._fencing:
+            polled_s = replication.polled_s
+            step = await self._fencer.examine(standby, records, polled_s, self._standing)
+            if step is None or replication.polled_s != polled_s:
+                return
+            lives = replication.lives
+            if await self._fencer.power_cycle(standby, step, replication.hold_left_s):
+                self._end_hold(lives)
+                await cancel_all(self._noting)
+                self._noting = asyncio.create_task(self._note_fence(step), name="noting a fence")
+
+    def _end_hold(self, lives: int) -> None:
+        """A vastskyd that has polled before the order has ended with the power, despite any later
+        poll. One that has appeared since may run after the boot, so its hold continues."""
+        if self._replication.lives == lives:
+            self._replication.continue_alone("it was switched off", is_off=True)
+
+    async def _note_fence(self, step: Step) -> None:
+        """Runs beside `step`, because its commit may wait for a hold that only a fence ends."""
+        try:
+            await self._record_power_off(step, is_test=False)
+        except VastskyError as error:
+            log.warning("cannot record the fence of %s: %s", self._name, error.message)
+
+    async def _record_power_off(self, step: Step, *, is_test: bool) -> None:
+        lives, end_s = self._replication.lives, self._clock.monotonic_s() + _SESSION_END_S
+        while self._name in self._peers.connected() and self._replication.lives == lives:
             if self._clock.monotonic_s() > end_s:
                 break
             await self._clock.sleep(_SESSION_POLL_S)
-        await self.execute(NoteFenced(node=self._name, device=device, is_test=is_test))
+        await self.execute(NoteFenced(node=self._name, step=step, is_test=is_test))
 
     async def test_fence(self, request: requests.FenceNode) -> views.FenceTest:
         self.check_leading()
         records, standby = self.records(), self._standby()
         if records is None or standby is None:
             raise ConflictError("the manager has no records", hint="see `vastskyctl status`")
-        number, device = await self._fencer.prepare_test(records.the_pair(), standby, request)
+        number, step = await self._fencer.prepare_test(records.the_pair(), standby, request)
         if not request.dry_run:
             async with self._fencing:
-                await self._fencer.test(standby, device, HOLD_S)
-                heard_s = self._replication.heard_s  # it was silent until now
-                self._replication.continue_alone("it was switched off", is_off=True)
-            await self._note_power_off(device, heard_s, is_test=True)
-        return views.FenceTest(node=standby.id, agent=device.agent, device=number, took_over=False)
+                lives = self._replication.lives
+                await self._fencer.test(standby, step)
+                self._end_hold(lives)
+            await self._record_power_off(step, is_test=True)
+        return views.FenceTest(node=standby.id, agent=step[0].agent, device=number, took_over=False)
+
+    async def disarm(self) -> None:
+        await self._replication.announce_stop()
+
+    async def stop(self) -> None:
+        self._replication.stop()
+        await cancel_all(self._noting)
 
     async def leave(self) -> None:
         with suppress(VastskyError):  # it then leads again when it returns

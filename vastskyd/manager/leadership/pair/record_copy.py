@@ -61,7 +61,7 @@ class _Contact(msgspec.Struct, frozen=True):
 
 class RecordCopy:
     """`problem` says why the copy is not current, and `pause_s` how long to wait before the next
-    poll."""
+    poll. The last answer was stored at `answered_s`, and had the flag `announces_stop`."""
 
     def __init__(
         self, identity: Identity, files: PairFiles, peers: Peers, clock: Clock, boot_id: str
@@ -77,7 +77,9 @@ class RecordCopy:
         self._contact: _Contact | None = None
         self._failed_s, self._last_pause_s = -math.inf, 0.0
         self.problem, self.pause_s = "", 0.0
+        self.answered_s, self.announces_stop = -math.inf, False
         self._outline = ClusterState()
+        self._late_store: asyncio.Task[None] | None = None
 
     @property
     def outline(self) -> ClusterState:
@@ -126,6 +128,8 @@ class RecordCopy:
     async def poll(self, *, may_fence: bool) -> bool:
         """Fetches and stores the next changes. Returns whether the manager has answered."""
         self.pause_s = 0.0
+        if await self._is_disk_hung():
+            return True
         if not may_fence:  # this poll shortens the manager's hold
             self._contact = None
         try:
@@ -136,6 +140,7 @@ class RecordCopy:
         except VastskyError as error:
             log.debug("polling the manager: %s", error.message)
             return False
+        self.announces_stop = batch.announces_stop
         if batch.refusal:
             await self._give_up(batch.refusal)
             return True
@@ -177,6 +182,7 @@ class RecordCopy:
         return self._sequence
 
     def _note_contact(self, sent: _Contact, is_synchronous: bool, may_fence: bool) -> None:
+        self.answered_s = self._clock.monotonic_s()
         self._contact = sent if is_synchronous and may_fence else None
         if is_synchronous:
             self._files.save_note(CopyNote(polled_s=sent.wall_s))
@@ -203,24 +209,39 @@ class RecordCopy:
         storing = asyncio.create_task(
             self._files.save_copy(new, batch.changes, replace=batch.is_complete), name="copy"
         )
-        try:
-            is_in_time = await self._await_disk(storing, _limit_s(batch, may_fence))
-        finally:
-            await cancel_all(storing)
-        self._read_outline()
+        if not await self._await_disk(storing, _limit_s(batch, may_fence)):
+            return False
         is_slow = self._clock.monotonic_s() - began_s > _SLOW_S
         if batch.is_synchronous and not batch.handed_over:
             self._slow_stores = self._slow_stores + 1 if is_slow else 0
-            return is_in_time and self._slow_stores < _SLOW_STORES_MAX
-        return is_in_time
+            return self._slow_stores < _SLOW_STORES_MAX
+        return True
 
-    async def _await_disk(self, storing: asyncio.Task[None], limit_s: float | None) -> bool:
-        done, _ = await asyncio.wait((storing,), timeout=limit_s)
-        while not storing.done():  # repeatedly, because the manager may boot meanwhile
-            await self._withdraw(_TOO_SLOW)
-            await asyncio.wait((storing,), timeout=_CALL_S)
-        storing.result()
-        return bool(done)
+    async def _await_disk(self, storing: asyncio.Task[None], limit_s: float) -> bool:
+        """Returns whether the store has ended, or raises its error. A late one continues."""
+        try:
+            await asyncio.wait((storing,), timeout=limit_s)
+        finally:
+            self._late_store = None if storing.done() else storing
+        if storing.done():
+            storing.result()
+            self._read_outline()
+        return storing.done()
+
+    async def _is_disk_hung(self) -> bool:
+        """Waits a while for a late store. Withdraws again, because the manager may have booted."""
+        with suppress(VastskyError):  # the next store reports it
+            if self._late_store and not await self._await_disk(self._late_store, _CALL_S):
+                await self._withdraw(_TOO_SLOW)
+                return True
+        return False
+
+    @property
+    def is_storing_late(self) -> bool:
+        return self._late_store is not None and not self._late_store.done()
+
+    async def stop(self) -> None:
+        await cancel_all(self._late_store)
 
     def _check_age(self, rows: Sequence[Change]) -> None:
         found = read((kind, key, each) for kind, key, each in rows if kind == "generation" and each)
@@ -264,9 +285,7 @@ class RecordCopy:
             await self._peers.call(self._manager, request, _CALL_S)
 
 
-def _limit_s(batch: RecordChanges, may_fence: bool) -> float | None:
-    if batch.handed_over:  # the manager has stopped, and does not wait
-        return None
-    if not batch.is_synchronous:
+def _limit_s(batch: RecordChanges, may_fence: bool) -> float:
+    if batch.handed_over or not batch.is_synchronous:  # no commit waits
         return _BACKGROUND_STORE_S
     return _FENCED_STORE_S if may_fence else _STORE_S

@@ -42,10 +42,13 @@ _STALLED_S = 10.0
 _ABANDONED_S = 600.0
 # A minimum, because a rounded timeout of zero would make a loop spin.
 _WAIT_MIN_S = 0.01
+# The poll for the second answer shows that the first has arrived.
+_LAST_ANSWERS = 2
 
 
 class Replication:
-    """While `is_paired`, commits wait for the standby. It has last polled at `heard_s`."""
+    """While `is_paired`, commits wait for the standby. Its last poll arrived at `polled_s`, and the
+    hold runs from `heard_s`. `lives` counts the runs of its services that have sent a request."""
 
     def __init__(self, standby: NodeId, files: PairFiles, clock: Clock, boot_id: str) -> None:
         self._standby = standby
@@ -58,15 +61,18 @@ class Replication:
         self.cause = ""
         """Why the standby has last withdrawn."""
         # An earlier daemon may have answered a poll just now.
-        self.heard_s = self._synchronized_s = clock.monotonic_s()
+        self.polled_s = self.heard_s = self._synchronized_s = clock.monotonic_s()
+        self.lives = 0
         self._last_request = ("", 0)
         self._behind_s = math.inf  # the first poll since the last one that showed progress
         self._feed = RecordFeed()
         self._last_alone = 0  # the number of the last commit that did not wait for the standby
         self._store: Store | None = None
         self._storing = asyncio.Lock()
+        self._storing_s = math.inf  # when the commit in progress has begun
         self._changed = asyncio.Event()
-        self._has_left = self._has_stopped = False
+        self._has_left = self._has_stopped = self._is_stopping = False
+        self._last_answers = 0  # the answers since this vastskyd has begun to stop
         self._is_synchronous = False  # the standby has stored that commits wait for it
 
     @property
@@ -93,6 +99,11 @@ class Replication:
     def hold_left_s(self) -> float:
         hold_s = HOLD_S if self._lead.may_fence else PATIENCE_S
         return self.heard_s + hold_s - self._clock.monotonic_s()
+
+    @property
+    def blocked_s(self) -> float:
+        """For how long a commit has waited for this host's own disk."""
+        return max(0.0, self._clock.monotonic_s() - self._storing_s)
 
     def condition(self) -> CopyCondition:
         now_s = self._clock.monotonic_s()
@@ -123,7 +134,11 @@ class Replication:
     ) -> None:
         async with self._storing:
             self._check_leading()
-            await store.commit_in_thread(puts, deletes)
+            self._storing_s = self._clock.monotonic_s()
+            try:
+                await store.commit_in_thread(puts, deletes)
+            finally:
+                self._storing_s = math.inf
             self._feed.note_commit(puts, deletes)
             number = self._feed.number
         self._notify()
@@ -160,11 +175,18 @@ class Replication:
     # --- the standby's requests -------------------------------------------------------------
 
     async def answer(self, request: FollowRecords) -> RecordChanges:
+        changes = await self._changes_for(request)
+        if self._is_stopping and not changes.next_offset:
+            self._last_answers += 1
+            self._notify()
+        return replace(changes, announces_stop=not self._is_stopping)
+
+    async def _changes_for(self, request: FollowRecords) -> RecordChanges:
         self._check_order(request)
         if self._is_stalled(request):
             return refusal("the records do not reach it; check the network and its MTU")
         self._save(replace(self._lead, may_fence=request.may_fence))
-        self.heard_s = self._clock.monotonic_s()
+        self.polled_s = self.heard_s = self._clock.monotonic_s()
         self._notify()
         if request.offset:
             return self._feed.page(request.term, request.batch, request.offset)
@@ -192,6 +214,8 @@ class Replication:
     async def _await_commit(self) -> None:
         number, end_s = self._feed.number, self._clock.monotonic_s() + POLL_S
         while self._feed.number == number and (left_s := end_s - self._clock.monotonic_s()) > 0:
+            if self._is_stopping and self._last_answers < _LAST_ANSWERS:
+                return
             await self.wait(left_s)
 
     async def _complete_copy(self, request: FollowRecords) -> RecordChanges:
@@ -229,6 +253,7 @@ class Replication:
         life, sequence = self._last_request
         if request.life == life and request.sequence <= sequence:
             raise ConflictError("a later request of the standby manager has overtaken this one")
+        self.lives += request.life != life
         self._last_request = request.life, request.sequence
 
     def _check_current(self, request: StandbyRequest) -> None:
@@ -239,9 +264,20 @@ class Replication:
 
     # --- the end of the lead ----------------------------------------------------------------
 
+    async def announce_stop(self) -> None:
+        """Keeps the standby from taking this vastskyd for hung when it has stopped."""
+        self._is_stopping, end_s = True, self._clock.monotonic_s() + PATIENCE_S
+        self._notify()
+        while self.must_fence and self._last_answers < _LAST_ANSWERS:
+            if (left_s := end_s - self._clock.monotonic_s()) <= 0:
+                log.warning("the standby manager %s has not confirmed the stop", self._standby)
+                return
+            await self.wait(left_s)
+
     async def hand_over(self) -> None:
         """Stops leading at the end of a shutdown, so that the standby takes over. A manager whose
         standby has no current copy leads again when it returns."""
+        self._is_stopping = True
         async with self._storing:
             if not (self.is_paired and self._feed.term and self.may_lead):
                 return

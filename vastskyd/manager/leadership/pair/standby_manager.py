@@ -7,6 +7,7 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
+from vastskyd.manager.leadership.pair.fence_decision import Standing, first_probe_s
 from vastskyd.manager.leadership.pair.fencer import Fencer
 from vastskyd.manager.leadership.pair.record_copy import RecordCopy
 from vastskyd.manager.leadership.pair.witnesses import ask_witnesses
@@ -16,21 +17,19 @@ from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.model.ages import Terms
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.identity import Identity
-from vastskyd.model.cluster.pairs import TAKE_OVER, FenceDevice
+from vastskyd.model.cluster.pairs import TAKE_OVER, Step
 from vastskyd.model.cluster.records import Node
 from vastskyd.model.disk_selection import FROM_DISKS
 from vastskyd.model.errors import ConflictError, UnreachableError, VastskyError
 from vastskyd.model.manager_role import with_manager_role
-from vastskyd.model.protocol.pair_requests import PATIENCE_S, SILENT_S
+from vastskyd.model.protocol.pair_requests import PATIENCE_S
 from vastskyd.ports.host import Clock
 from vastskyd.ports.pair import CopyState, Lead, PairPorts
 from vastskyd.ports.peers import Peers
+from vastskyd.ports.tasks import cancel_all
 
 log = logging.getLogger(__name__)
 
-# The manager fences after 5.5 s, and must win when only the network has failed. The difference is
-# the time that its fence device may take; a longer one would prolong each takeover.
-FENCE_DELAY_S = 13.0
 _RETRY_S = 0.5
 # The time for a test's first poll, which may follow one that is in progress.
 _ARMING_S = 10.0
@@ -62,6 +61,7 @@ class StandbyManager:
         self._knows_later = knows_later
         self._deciding = asyncio.Lock()  # a poll during a takeover would let the manager lead
         self._has_ended = self._is_testing = self._is_stopping = False
+        self._suspected: ClusterState | None = None  # the copy, while the manager does not answer
 
     async def step(self) -> None:
         async with self._deciding:
@@ -70,10 +70,10 @@ class StandbyManager:
             if self._has_ended:
                 pause_s = PATIENCE_S
             elif await self.copy.poll(may_fence=may_fence):
-                pause_s = self.copy.pause_s
+                pause_s, self._suspected = self.copy.pause_s, None
+                await self._fencer.forget()
             else:
-                await self._take_over_if_safe()
-                pause_s = _RETRY_S
+                pause_s = await self._take_over_if_safe()
         await self._pause(pause_s)
 
     async def _pause(self, pause_s: float) -> None:
@@ -94,10 +94,14 @@ class StandbyManager:
     async def disarm(self) -> None:
         """Shortens the manager's hold before vastskyd stops. The next one cannot use it."""
         self._is_stopping = True
-        if self.copy.window_left_s > 0:
+        if self.copy.window_left_s > 0 or self.copy.outline.the_pair().is_fenced:
             with suppress(TimeoutError):
                 async with asyncio.timeout(PATIENCE_S), self._deciding:
-                    await self.copy.poll(may_fence=False)
+                    if not self._has_ended:  # a poll after a takeover would let the manager lead
+                        await self.copy.poll(may_fence=False)
+
+    async def stop(self) -> None:
+        await self.copy.stop()
 
     def has_copy(self) -> bool:
         return self.copy.state is not None
@@ -114,7 +118,7 @@ class StandbyManager:
         if self.copy.window_left_s > 0:
             error.hint = (
                 f"this standby manager takes over within {self.copy.window_left_s:.0f} s if"
-                f" {manager} is silent and can be switched off. Otherwise {error.hint}"
+                f" {manager} is silent or hangs, and can be switched off. Otherwise {error.hint}"
             )
 
     # --- what the hosts know ----------------------------------------------------------------
@@ -129,6 +133,11 @@ class StandbyManager:
         state, outline, me = self.copy.state, self.copy.outline, self._identity
         if self._has_ended or self.is_departing():
             raise ConflictError("this host is shutting down, or is already taking over")
+        if self.copy.is_storing_late:
+            raise ConflictError(
+                f"the system disk of {me.node} has not finished storing the copy of the records",
+                hint="check that disk, and repeat the command",
+            )
         if state is None or not outline.cluster:
             raise ConflictError(
                 f"{me.node} has no copy of the manager's records",
@@ -141,42 +150,68 @@ class StandbyManager:
             )
         return state
 
-    async def _testimony(self) -> Testimony:
-        """Returns what all reachable hosts know, including this one."""
+    async def _ask_hosts(self) -> Testimony:
+        """Returns what the other hosts know, and whether this one knows later commits."""
         outline, me = self.copy.outline, self._identity
-        is_silent, knows_later, others = await asyncio.gather(
-            self._fencer.is_silent(self._manager()),
+        knows_later, others = await asyncio.gather(
             self._knows_later(outline.generation["manager"].terms),
             ask_witnesses(self._peers, outline, me.history.number),
         )
-        return replace(
-            others,
-            reach_manager=(*[me.node] * (not is_silent), *others.reach_manager),
-            know_later=(*[me.node] * knows_later, *others.know_later),
+        return replace(others, know_later=(*[me.node] * knows_later, *others.know_later))
+
+    async def _testimony(self) -> Testimony:
+        """Returns what all reachable hosts know, including this one."""
+        is_silent, known = await asyncio.gather(
+            self._fencer.is_silent(self._manager()), self._ask_hosts()
         )
+        reaches = [self._identity.node] * (not is_silent)
+        return replace(known, reach_manager=(*reaches, *known.reach_manager))
 
     # --- without a command ------------------------------------------------------------------
 
-    async def _take_over_if_safe(self) -> None:
-        state, copy = self.copy.state, self.copy
-        is_due = copy.silence_s >= FENCE_DELAY_S - SILENT_S and copy.window_left_s > SILENT_S
-        may_fence = is_due and copy.outline.the_pair().is_fenced
-        if state is None or self.is_departing() or not (copy.is_handed_over or may_fence):
-            return
-        self._usable_copy()
-        testimony = await self._testimony()
-        if testimony.reach_manager or testimony.know_later or self.is_departing():
-            return
-        records = self._complete_records()  # a damaged copy must not cost a fence
+    async def _take_over_if_safe(self) -> float:
+        """Returns the pause before the next poll."""
+        copy = self.copy
+        if copy.state is None or self.is_departing():
+            return _RETRY_S
         if copy.is_handed_over:
-            self._take_over(records, testimony, "it has shut down")
-        elif may_fence and not await self._fencer.is_cut_off(records):
-            manager = self._manager()
-            devices = records.the_pair().tested_devices(manager.id)
-            device = await self._fencer.power_cycle(manager, devices, copy.window_left_s)
-            if device is not None and copy.window_left_s > 0:
-                why = f"it had stopped answering, and was switched off with {device.agent}"
-                self._take_over(records, testimony, why)
+            self._usable_copy()
+            testimony = await self._testimony()
+            if not (testimony.reach_manager or testimony.know_later or self.is_departing()):
+                self._take_over(self._complete_records(), testimony, "it has shut down")
+            return _RETRY_S
+        early_s = copy.answered_s + first_probe_s(is_manager=False) - self._clock.monotonic_s()
+        if early_s > _RETRY_S or copy.window_left_s <= 0 or not copy.outline.the_pair().is_fenced:
+            return _RETRY_S
+        await self._clock.sleep(max(0.0, early_s))
+        await self._fence_if_due()
+        return 0.0
+
+    async def _fence_if_due(self) -> None:
+        self._usable_copy()
+        copy, manager = self.copy, self._manager()
+        # A damaged copy must not cost a fence.
+        records = self._suspected = self._suspected or self._complete_records()
+        inquiry = asyncio.create_task(self._ask_hosts(), name="witnesses")
+
+        def standing() -> Standing:
+            may_lead = not (inquiry.result().know_later or self.is_departing())
+            return Standing(
+                is_manager=False,
+                quiet_s=self._clock.monotonic_s() - copy.answered_s,
+                left_s=copy.window_left_s if may_lead else 0.0,
+                announces_stop=copy.announces_stop,
+                is_seen=bool(inquiry.result().reach_manager),
+            )
+
+        try:
+            step = await self._fencer.examine(manager, records, copy.answered_s, standing, inquiry)
+        finally:
+            await cancel_all(inquiry)
+        is_off = step and await self._fencer.power_cycle(manager, step, copy.window_left_s)
+        if step and is_off and copy.window_left_s > 0:
+            why = f"it had stopped answering, and was switched off with {step[0].agent}"
+            self._take_over(records, inquiry.result(), why)
 
     # --- commands ---------------------------------------------------------------------------
 
@@ -219,16 +254,16 @@ class StandbyManager:
         self._usable_copy()
         manager = self._manager()
         pair = self.copy.outline.the_pair()
-        number, device = await self._fencer.prepare_test(pair, manager, request)
+        number, step = await self._fencer.prepare_test(pair, manager, request)
         if not request.dry_run:
             self._is_testing = True
             try:
-                await self._test(manager, device)
+                await self._test(manager, step)
             finally:
                 self._is_testing = False
-        return views.FenceTest(node=manager.id, agent=device.agent, device=number, took_over=True)
+        return views.FenceTest(node=manager.id, agent=step[0].agent, device=number, took_over=True)
 
-    async def _test(self, manager: Node, device: FenceDevice) -> None:
+    async def _test(self, manager: Node, step: Step) -> None:
         """Takes over as after a fence, so the manager must first have begun its longer hold."""
         end_s = self._clock.monotonic_s() + _ARMING_S
         while self.copy.silence_s > PATIENCE_S and self._clock.monotonic_s() < end_s:
@@ -243,14 +278,14 @@ class StandbyManager:
                     hint="see `vastskyctl status`",
                 )
             records = self._complete_records()
-            await self._fencer.test(manager, device, self.copy.window_left_s)
+            await self._fencer.test(manager, step)
             if self.copy.window_left_s <= 0:
                 raise ConflictError(
-                    f"{device.agent} is too slow for an automatic takeover",
+                    f"{step[0].agent} is too slow for an automatic takeover",
                     hint=f"wait until {manager.id} has booted, or run {TAKE_OVER}",
                 )
-            why = f"it was switched off with {device.agent} as a test"
-            self._take_over(records, testimony, why, tested=device)
+            why = f"it was switched off with {step[0].agent} as a test"
+            self._take_over(records, testimony, why, tested=step)
 
     # --- taking over ------------------------------------------------------------------------
 
@@ -264,7 +299,7 @@ class StandbyManager:
         return records
 
     def _take_over(
-        self, copy: ClusterState, testimony: Testimony, why: str, tested: FenceDevice | None = None
+        self, copy: ClusterState, testimony: Testimony, why: str, tested: Step = ()
     ) -> None:
         """Until the identity is stored, which comes last, this host remains the standby."""
         self._usable_copy()  # a shutdown may have begun meanwhile

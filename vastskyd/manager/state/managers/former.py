@@ -31,6 +31,8 @@ def note_departure(context: PlanningContext, node: NodeId) -> None:
     """Records that the machine of this name has left the cluster, if it has held the key."""
     if node == context.records.the_cluster().standby_manager:
         end_pair(context, "that machine has left the cluster")
+    elif node in context.records.the_pair().suspended:
+        context.records.delete(context.records.the_pair())
     cluster = context.records.the_cluster()
     if node in _managers(cluster) or node in cluster.former_managers:
         former = tuple(each for each in cluster.former_managers if each != node)

@@ -1,12 +1,32 @@
 """Looks up and ends the pair of the only manager and its standby manager."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 
+import msgspec
+
+from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.model.cluster.disks import DiskState
+from vastskyd.manager.state.leg_status import required_segments
+from vastskyd.model.cluster.disks import SERVING, DiskState
 from vastskyd.model.cluster.events import Severity
+from vastskyd.model.cluster.records import Segment, Volume
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.state.pair_report import CopyCondition, PairReport
+from vastskyd.model.state.quorum import spare_legs
+
+
+class Stakes(msgspec.Struct, frozen=True):
+    """What switching one host off would mean for the attached volumes."""
+
+    attached: int
+    kept: int
+    """The volumes that the other host could serve."""
+    stopped: int
+    """The volumes that run on the host alone, with their only in-sync legs."""
+
+    @property
+    def is_futile(self) -> bool:
+        return bool(self.attached) and not self.kept
 
 
 def pair_hosts(context: PlanningContext) -> tuple[NodeId, ...]:
@@ -32,6 +52,54 @@ def copy_condition(context: PlanningContext) -> CopyCondition:
     return CopyCondition.COPYING if is_early else condition
 
 
+def stakes_of_fence(
+    records: ClusterState, victim: NodeId, linked: Collection[str] | None
+) -> Stakes:
+    """`linked` has the networks in which the other host has a carrier, or None if unknown."""
+    attached = kept = stopped = 0
+    for volume in _attached(records):
+        attached += 1
+        if not _survives(records, volume, victim):
+            stopped += bool(volume.attachment and volume.attachment.head == victim)
+        elif _is_linked(volume, linked):
+            kept += 1
+    return Stakes(attached, kept, stopped)
+
+
+def _attached(records: ClusterState) -> Iterator[Volume]:
+    ids = (each for volumes in records.indexes.attached_on.values() for each in volumes)
+    return (each for each in map(records.volumes.__getitem__, ids) if each.user_attachment())
+
+
+def _survives(records: ClusterState, volume: Volume, lost: NodeId) -> bool:
+    def has_data(segment: Segment) -> bool:
+        disks = filter(None, map(records.disk_of, segment.in_sync()))
+        return spare_legs(segment, sum(e.node != lost and e.state in SERVING for e in disks)) >= 0
+
+    return all(map(has_data, required_segments(volume)))
+
+
+def _is_linked(volume: Volume, linked: Collection[str] | None) -> bool:
+    serving = volume.serving
+    return linked is None or serving is None or not serving.address or serving.network in linked
+
+
+def is_takeover_automatic(context: PlanningContext) -> bool:
+    """Returns whether the standby manager would replace a manager that fails now."""
+    records, hosts = context.records, pair_hosts(context)
+    if not (hosts and records.the_pair().is_fenced):
+        return False
+    manager, standby = hosts
+    report = pair_report(context, standby)
+    if report.fence_faults and not report.can_fence:
+        return False
+    reported = context.node_status[standby].report
+    linked = reported.readiness.linked if reported and reported.readiness else None
+    able = (_survives(records, e, manager) and _is_linked(e, linked) for e in _attached(records))
+    is_useful = any(able) or not any(_attached(records))
+    return is_useful and copy_condition(context) is CopyCondition.SYNCHRONIZED
+
+
 def awaits_readmission(
     context: PlanningContext, extent: ExtentId, leaving: Collection[ExtentId] = ()
 ) -> bool:
@@ -49,14 +117,18 @@ def _is_unseen(context: PlanningContext, extent: ExtentId) -> bool:
     return disk is not None and disk.state is DiskState.UNSEEN
 
 
-def end_pair(context: PlanningContext, cause: str = "") -> None:
-    """Ends the pair, and forgets its fence devices. `cause` is empty if that was requested."""
+def end_pair(context: PlanningContext, cause: str = "", *, suspends: bool = False) -> None:
+    """Ends the pair, and forgets its fence devices unless it `suspends`. `cause` is empty if that
+    was requested."""
     records = context.records
     cluster = records.the_cluster()
     standby = cluster.standby_manager
     former = tuple(sorted({*cluster.former_managers, standby}))
     records.update(cluster, standby_manager="", former_managers=former)
-    records.delete(records.the_pair())
+    if suspends:
+        records.update(records.the_pair(), suspended=(cluster.manager, standby))
+    else:
+        records.delete(records.the_pair())
     if not (cluster.managers or cluster.new_managers):
         for kept in list(records.authority.values()):
             records.delete(kept)

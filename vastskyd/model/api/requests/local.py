@@ -132,6 +132,7 @@ class FenceNode(UserRequest):
     node: str
     """The other host of the pair."""
     device: int = 0
-    """The device's position, from 1. By default, the first one that has not been tested."""
+    """The device's position, from 1. By default, the first one that has not been tested. Devices
+    that are switched together are tested together."""
     dry_run: bool = False
     """Check the request and query the device, without switching anything."""

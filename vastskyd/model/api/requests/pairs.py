@@ -10,7 +10,8 @@ class SetStandbyManager(ChangeRequest):
     the only manager's records. It can take over once Status reports its copy as synchronized."""
 
     node: str
-    """The other head of a cluster with two heads. API: Empty for none."""
+    """The other head of a cluster with two heads. If the host is already the manager or its standby
+    manager, nothing changes. API: Empty for none."""
 
 
 class SetFenceDevices(ChangeRequest):
@@ -20,4 +21,6 @@ class SetFenceDevices(ChangeRequest):
 
     node: NodeId
     devices: tuple[FenceDevice, ...]
-    """At most two devices, in the order in which they are tried. API: Empty for none."""
+    """The devices, in the order in which they are tried. Consecutive ones with the same agent, such
+    as the outlets of two power supplies, are switched together. At most two such steps are allowed.
+    API: Empty for none."""

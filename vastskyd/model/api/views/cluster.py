@@ -236,7 +236,9 @@ class ClusterStatus(Record):
     """The state of its copy of the records: `synchronized`, `copying` or `outdated`; empty without
     a standby manager."""
     automatic_takeover: bool = False
-    """Whether the manager and its standby manager each have a tested fence device."""
+    """Whether the standby manager would take over now without a command: both hosts have a tested
+    fence device, the manager's device works, the copy is synchronized, and the standby manager
+    could serve a volume."""
 
     def count_healthy(self) -> int:
         return self.volumes_redundant - (self.volume_healths.faulty if self.volume_healths else 0)
