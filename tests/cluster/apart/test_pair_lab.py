@@ -2,6 +2,7 @@
 Each test needs the earlier ones."""
 
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -21,6 +22,18 @@ PROCESSES = "/run/processes"
 SAMPLE_PROCESSES = f"""\
 until [ -e {PROCESSES}.stop ]; do {COMMAND_LINES} /proc/[0-9]*/environ; sleep 0.2; done >{PROCESSES}
 """
+BUSY = "for _ in {1..40}; do timeout 60 sh -c 'while :; do :; done' & done; wait"
+
+
+def drop_in(setting: str) -> str:
+    """Returns the command that changes vastskyd's unit until the next boot."""
+    folder = "/run/systemd/system/vastskyd.service.d"
+    write = f"printf '[Service]\\n{setting}\\n' >{folder}/zz-test.conf"
+    return f"mkdir -p {folder}; {write}; systemctl daemon-reload"
+
+
+def signal_daemon(name: str) -> str:
+    return f"systemctl kill --kill-whom=main --signal={name} vastskyd"
 
 
 @pytest.fixture(scope="module")
@@ -146,6 +159,66 @@ def test_a_restart_of_the_daemon_costs_no_fence(pair: Pair) -> None:
         for host in (manager, standby):
             host.run("systemctl restart vastskyd", LIMIT_S)
             pair.await_health()
+    assert pair.switch.requests == []
+    assert pair.manager is manager
+
+
+def test_an_upgrade_costs_no_fence(pair: Pair) -> None:
+    """Between the stop and the start, it takes longer than a hung daemon may."""
+    manager, standby = pair.manager, pair.standby
+    pair.switch.requests.clear()
+    for host in (standby, manager):
+        host.run(f"systemctl stop vastskyd; sleep {HOLD_S:.0f}; systemctl start vastskyd", LIMIT_S)
+        pair.await_health()
+    assert pair.switch.requests == []
+    assert pair.manager is manager
+
+
+def test_a_killed_daemon_costs_no_fence(pair: Pair) -> None:
+    manager, standby = pair.manager, pair.standby
+    pair.switch.requests.clear()
+    for host in (manager, standby):
+        host.run(f"{signal_daemon('KILL')}; sleep {HOLD_S:.0f}", LIMIT_S)
+        pair.await_health()
+    assert pair.switch.requests == []
+    assert pair.manager is manager
+
+
+def test_busy_hosts_cost_no_fence(pair: Pair) -> None:
+    manager, standby = pair.manager, pair.standby
+    pair.switch.requests.clear()
+    for host in (manager, standby):
+        host.run(BUSY, LIMIT_S)
+        pair.await_health()
+    assert pair.switch.requests == []
+    assert pair.manager is manager
+
+
+@pytest.mark.parametrize("part", ["manager", "standby"])
+def test_a_hung_host_is_fenced(pair: Pair, part: str) -> None:
+    """Its kernel still answers, and systemd cannot restart its vastskyd."""
+    hosts = [pair.manager, pair.standby]
+    hung, survivor = hosts if part == "manager" else hosts[::-1]
+    pair.ask_on(survivor)
+    with pair.under_load(f"hung {part}", db=[hung, survivor], docs=[survivor]):
+        hung.run(f"{drop_in('Restart=no')}; {signal_daemon('STOP')}", LIMIT_S)
+        pair.await_services(survivor)
+    pair.boot_fenced(hung)
+    pair.check_resync(hung)
+    assert pair.switch.requests == [(hung.name, "ForceOff"), (hung.name, "On")]
+    assert pair.manager is survivor
+
+
+def test_the_watchdog_restarts_a_hung_daemon_before_it_costs_a_fence(pair: Pair) -> None:
+    manager, standby = pair.manager, pair.standby
+    pair.switch.requests.clear()
+    for host in (manager, standby):
+        host.run(f"{drop_in('WatchdogSec=30')}; systemctl restart vastskyd", LIMIT_S)
+        pair.await_health()
+        shortened = '[ "$(systemctl show --property=WatchdogUSec --value vastskyd)" = 10s ]'
+        eventually("the watchdog is shorter", partial(host.run, shortened), 30)
+        host.run(f"{signal_daemon('STOP')}; sleep {HOLD_S:.0f}", LIMIT_S)
+        pair.await_health()
     assert pair.switch.requests == []
     assert pair.manager is manager
 
