@@ -43,6 +43,9 @@ CASES = {
     "a device that has stopped answering": ({"steps": (replace(ON, age_s=10),)}, None),
     "a dead first step": ({"steps": (None, ON)}, 1),
     "the turn of the other host": ({"quiet_s": 10}, None),
+    "a manager that has restarted": ({"has_restarted": True}, None),
+    "that manager in its last turn": ({"has_restarted": True, "quiet_s": 40}, 0),
+    "a host that is off, before the first turn": ({"quiet_s": 4.8, "steps": (OFF,)}, None),
     "a host that is off, at any time": ({"quiet_s": 10, "steps": (OFF,)}, 0),
     "a device that shows a hung host as off": (HUNG | {"steps": (OFF,)}, None),
     "a host that a witness reaches": (STANDBY | {"is_seen": True}, None),
@@ -65,7 +68,6 @@ def test_the_step_for(case):
 def test_a_tested_device_acts_before_the_other_host_has_its_turn():
     turns = sorted((*MANAGER_TURNS, *STANDBY_TURNS))
     assert turns[::2] == list(MANAGER_TURNS)
-    for (start_s, end_s), (next_s, _) in itertools.pairwise(turns):
-        assert next_s - end_s >= 6
-        assert next_s - start_s >= POWER_OFF_S
+    for (_, end_s), (next_s, _) in itertools.pairwise(turns):
+        assert next_s - end_s >= POWER_OFF_S
     assert STANDBY_TURNS[-1][0] + POLL_S + CONFIRM_S <= WINDOW_S

@@ -107,7 +107,7 @@ async def test_a_failing_device_is_reported_until_it_works(site, host):
 @pytest.mark.default_cases("manager-slow cut", "standby-late cut")
 @pytest.mark.parametrize(
     ("take_s", "expected"),
-    [((8, 1), "more than the 6.5 s"), ((1, 30), "within 11 s"), ((30, 1), "within 11 s")],
+    [((8, 1), "more than the 6 s"), ((1, 30), "within 11 s"), ((30, 1), "within 11 s")],
     ids=["slow cut", "late confirmation", "late cut"],
 )
 @pytest.mark.parametrize("host", ["n1", "n2"], ids=["manager", "standby"])

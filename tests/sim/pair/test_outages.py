@@ -8,6 +8,7 @@ from tests.sim import runs
 from tests.sim.pair.site import OTHER, PairSite, paired
 from vastskyd.manager.leadership.pair.fencer import Fencer
 from vastskyd.simulator import loop
+from vastskyd.simulator.pair import FakeFenceAgents
 
 fenced = paired(fenced=True)
 devices = pytest.mark.parametrize("take_s", [0.2, 1, 3, 6])
@@ -101,3 +102,39 @@ async def test_an_agent_that_loses_its_device_is_stopped_when_the_host_answers(s
     site.world.partition("n1")
     await asyncio.sleep(60)
     assert not site.devices.fences
+
+
+@pytest.mark.default_cases("7.5")
+@pytest.mark.parametrize("down_s", [2, 6.5, 7.5, 8.5, 23.5])
+@without_volumes()
+async def test_orders_do_not_cross_if_the_manager_restarts_during_an_outage(site, down_s):
+    await site.until("a poll has just arrived", 2, lambda: quiet_s(site) < 0.11)
+    site.world.kill_daemon(site.manager, down_s)
+    await survive(site, site.outage(50), take_s=3)
+
+
+@pytest.mark.default_cases("manager-5-1", "standby-2.9-0")
+@pytest.mark.parametrize(
+    ("role", "query_s", "stores"),
+    [("standby", 2.9, 0), ("manager", 2.9, 0), ("manager", 5, 0), ("manager", 5, 1)],
+)
+def test_a_slow_query_does_not_cost_the_first_turn(role, query_s, stores, monkeypatch):
+    """A busy host needs seconds to start an agent. The storage host fails with the manager."""
+    is_on = FakeFenceAgents.is_on
+
+    async def query(*arguments):
+        await asyncio.sleep(query_s)
+        return await is_on(*arguments)
+
+    async def main():
+        site = PairSite(stores=stores)
+        await site.set_up(fenced=True, volumes=False)
+        monkeypatch.setattr(FakeFenceAgents, "is_on", query)
+        victim = getattr(site, role)
+        for host in (victim, *["s1"] * stores):
+            site.world.freeze(host)
+        within_s = 15 if role == "manager" else 7
+        await site.until("the host is switched off", within_s, lambda: site.devices.fences)
+        assert site.devices.fences == [victim]
+
+    loop.run(main())

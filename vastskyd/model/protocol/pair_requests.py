@@ -21,7 +21,7 @@ WINDOW_S: Final = 40.0
 """The standby relies on such a poll for this long. The hosts' clocks may run at different rates."""
 SILENT_S: Final = 3.5
 """A host counts as silent after this time, in which TCP repeats a lost connection request twice."""
-POWER_OFF_S: Final = 6.5
+POWER_OFF_S: Final = 6.0
 """A fence device must cut the power within this time, before the other host has its turn."""
 CONFIRM_S: Final = 11.0
 """It must confirm that within this time, which the window leaves after a hang of the manager."""

@@ -8,7 +8,7 @@ from contextlib import suppress
 import msgspec
 
 from vastskyd.manager.change_queue import EndedError
-from vastskyd.manager.leadership.pair.fence_decision import Standing, first_probe_s
+from vastskyd.manager.leadership.pair.fence_decision import MANAGER_PROBE_S, Standing
 from vastskyd.manager.leadership.pair.fencer import Fencer
 from vastskyd.manager.leadership.pair.record_feed import refusal
 from vastskyd.manager.leadership.pair.replication import Replication
@@ -147,7 +147,7 @@ class ActiveManager:
         whose volumes are unaffected."""
         replication = self._replication
         replication.end_term_if_abandoned()
-        early_s = first_probe_s(is_manager=True) - self._standing().quiet_s
+        early_s = MANAGER_PROBE_S - self._standing().quiet_s
         if replication.is_waiting and early_s <= 0:
             await self._start_without_pair()
         if not replication.must_fence or early_s > 0:
@@ -166,6 +166,7 @@ class ActiveManager:
             left_s=replication.hold_left_s if replication.must_fence else 0.0,
             # It may have stopped while this host's vastskyd was down.
             announces_stop=replication.lives > 0,
+            has_restarted=not replication.lives,
         )
 
     async def _fence_if_due(self) -> None:

@@ -9,20 +9,19 @@ from typing import Final
 import msgspec
 
 from vastskyd.manager.state.managers.pair import Stakes
-from vastskyd.model.protocol.pair_requests import (
-    CONFIRM_S,
-    HOLD_S,
-    SILENT_S,
-    WINDOW_S,
-)
+from vastskyd.model.protocol.pair_requests import CONFIRM_S, HOLD_S, WINDOW_S
 
 Turns = tuple[tuple[float, float], ...]
 
 # When each host may send an order, in seconds after the last poll. Orders that cross would leave
-# both hosts off, so the turns lie six seconds apart. The first ones determine the pause after
+# both hosts off, so the turns lie POWER_OFF_S apart. The first ones determine the pause after
 # a crash. The later ones serve hung hosts, and devices that have answered late or failed.
 MANAGER_TURNS: Final[Turns] = ((5.0, 6.0), (20.0, 22.0), (WINDOW_S, HOLD_S))
 STANDBY_TURNS: Final[Turns] = ((12.0, 14.0), (WINDOW_S - CONFIRM_S - 1, 34.0))
+# When each host begins to probe and to query the devices, which must have answered before its turn.
+# The manager waits for a poll that is due, and the standby manager for its own poll to fail.
+MANAGER_PROBE_S: Final = 1.21
+STANDBY_PROBE_S: Final = 4.91
 
 # Once the network works, a running vastskyd reconnects in less than this.
 HUNG_S: Final = 12.0
@@ -46,6 +45,8 @@ class Standing(msgspec.Struct, frozen=True, kw_only=True):
     """The other vastskyd would have reported a clean stop."""
     is_seen: bool = False
     """A third host reaches the other one."""
+    has_restarted: bool = False
+    """The last poll reached an earlier vastskyd, so `quiet_s` is too short by an unknown time."""
 
 
 class StepAnswer(msgspec.Struct, frozen=True, kw_only=True):
@@ -69,21 +70,16 @@ class Evidence(msgspec.Struct, frozen=True, kw_only=True):
     """In the order of preference; None for one that has not answered."""
 
 
-def first_probe_s(*, is_manager: bool) -> float:
-    """Returns the time after the last poll at which a probe ends with the start of a turn."""
-    turns = MANAGER_TURNS if is_manager else STANDBY_TURNS
-    return turns[0][0] - SILENT_S + 0.01
-
-
 def step_to_use(evidence: Evidence) -> int | None:
     """Returns the index of the step with which to switch the other host off now, if any."""
     standing = evidence.standing
     is_dead = evidence.is_silent and not standing.is_seen
     is_hung = evidence.hung_s >= HUNG_S and standing.announces_stop
     is_current = evidence.probe_age_s <= PROBE_AGE_MAX_S and standing.left_s >= _ATTEMPT_MIN_S
-    if not (is_current and (is_dead or is_hung)):
+    turns = MANAGER_TURNS if standing.is_manager else STANDBY_TURNS
+    if not (is_current and (is_dead or is_hung)) or standing.quiet_s < turns[0][0]:
         return None
-    may_cut = _has_turn(standing) and _gains(evidence.stakes, is_manager=standing.is_manager)
+    may_cut = _has_turn(standing, turns) and _gains(evidence.stakes, is_manager=standing.is_manager)
     for index, answer in enumerate(evidence.steps):
         if answer is None or answer.age_s > DEVICE_AGE_MAX_S:
             continue
@@ -95,9 +91,10 @@ def step_to_use(evidence: Evidence) -> int | None:
     return None
 
 
-def _has_turn(standing: Standing) -> bool:
-    turns = MANAGER_TURNS if standing.is_manager else STANDBY_TURNS
-    return any(start_s <= standing.quiet_s < end_s for start_s, end_s in turns)
+def _has_turn(standing: Standing, turns: Turns) -> bool:
+    """Only the manager's last turn follows all of the standby manager's, however late it is."""
+    own = turns[-1:] if standing.has_restarted else turns
+    return any(start_s <= standing.quiet_s < end_s for start_s, end_s in own)
 
 
 def _gains(stakes: Stakes, *, is_manager: bool) -> bool:

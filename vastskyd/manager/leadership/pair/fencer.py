@@ -5,7 +5,6 @@ import logging
 import math
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
-from typing import Any
 
 from vastskyd.manager.leadership.pair.fence_decision import (
     DEVICE_AGE_MAX_S,
@@ -37,8 +36,10 @@ log = logging.getLogger(__name__)
 
 # A running vastskyd has answered by then, which spares the export server a connection.
 _SECOND_PORT_S = 1.0
-# A probe that only renews a silence.
-_SHORT_PROBE_S = 0.5
+# A probe that only renews a silence. A turn must have room for several.
+_SHORT_PROBE_S = 0.3
+# The pause after a probe that the host has answered.
+_PAUSE_S = 0.5
 # A running host has answered by then, which spares its devices a query.
 _PROMPT_S = 0.1
 _REFRESH_S = 2.0
@@ -101,6 +102,11 @@ class Fencer:
         steps = self._suspicion.steps if self._suspicion else ()
         return [each.error for each in steps if each.error]
 
+    @property
+    def was_silent(self) -> bool:
+        """Whether the last probe of the present suspicion has had no answer."""
+        return self._suspicion is not None and self._suspicion.is_silent
+
     async def is_silent(self, node: Node, for_s: float = SILENT_S) -> bool:
         """The kernel also ignores connections to a hung vastskyd once its backlog is full. It still
         accepts or refuses those to this host's export port, which firewalls allow too."""
@@ -131,11 +137,9 @@ class Fencer:
         records: ClusterState,
         polled_s: float,
         standing: Callable[[], Standing],
-        inquiry: asyncio.Task[Any] | None = None,
     ) -> Step | None:
-        """Probes the host once, which takes at least half a second, and returns the step with which
-        to switch it off at once, if any. The evidence accumulates while `polled_s` stays the same.
-        `inquiry` must end before `standing` is read."""
+        """Probes the host once, which always takes some time, and returns the step with which to
+        switch it off at once, if any. The evidence accumulates while `polled_s` stays the same."""
         if self._suspicion is None or self._suspicion.polled_s != polled_s:
             await self.forget()
         steps = records.the_pair().tested_steps(node.id)
@@ -143,8 +147,6 @@ class Fencer:
             polled_s, self._clock.monotonic_s(), [_StepWatch(each) for each in steps]
         )
         await self._probe(node, suspicion)
-        while inquiry and not (await asyncio.wait((inquiry,), timeout=_PROMPT_S))[0]:
-            await self._probe(node, suspicion)
         linked = await self._linked_networks() if records.indexes.served else None
         stakes = stakes_of_fence(records, node.id, linked)
         if self._clock.monotonic_s() - suspicion.probed_s > PROBE_AGE_MAX_S:
@@ -176,12 +178,12 @@ class Fencer:
         finally:
             await cancel_all(probe)
         if not suspicion.is_silent:
-            await self._clock.sleep(_SHORT_PROBE_S)
+            await self._clock.sleep(_PAUSE_S)
         now_s = self._clock.monotonic_s()
         if suspicion.is_silent or node.id in self._peers.connected():
             suspicion.hung_s = 0.0
         else:  # a stall of this host, or a late answer, shows nothing about the time before
-            suspicion.hung_s += min(now_s - suspicion.probed_s, 2 * _SHORT_PROBE_S)
+            suspicion.hung_s += min(now_s - suspicion.probed_s, 2 * _PAUSE_S)
         suspicion.probed_s = now_s
 
     def _query_steps(self, suspicion: _Suspicion) -> None:
@@ -208,14 +210,14 @@ class Fencer:
         """Switches the host off and on. Returns whether the power-off was confirmed in time. The
         step then has the lowest preference."""
         watches = self._suspicion.steps if self._suspicion else []
-        was_silent = self._suspicion is not None and self._suspicion.is_silent
+        was_silent = self.was_silent
         if len(watches) > 1:  # a step that hangs must leave the next turn to the other one
             within_s = min(within_s, CONFIRM_S)
         log.warning("%s has stopped answering; switching it off with %s", node.id, step[0].agent)
         order = asyncio.create_task(self._devices.power_off(step, within_s), name="power-off")
         is_confirmed, failure = False, ""
         try:
-            await asyncio.wait((order,), timeout=POWER_OFF_S)
+            await asyncio.wait((order,), timeout=POWER_OFF_S + _PAUSE_S)
             # A tested device has acted by now, so the agent is still trying to reach it.
             while was_silent and not order.done():
                 if not (await self.is_silent(node, _SHORT_PROBE_S) or order.done()):

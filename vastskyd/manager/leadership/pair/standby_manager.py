@@ -7,7 +7,7 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
-from vastskyd.manager.leadership.pair.fence_decision import Standing, first_probe_s
+from vastskyd.manager.leadership.pair.fence_decision import STANDBY_PROBE_S, Standing
 from vastskyd.manager.leadership.pair.fencer import Fencer
 from vastskyd.manager.leadership.pair.record_copy import RecordCopy
 from vastskyd.manager.leadership.pair.witnesses import ask_witnesses
@@ -62,19 +62,28 @@ class StandbyManager:
         self._deciding = asyncio.Lock()  # a poll during a takeover would let the manager lead
         self._has_ended = self._is_testing = self._is_stopping = False
         self._suspected: ClusterState | None = None  # the copy, while the manager does not answer
+        self._inquiry: asyncio.Task[Testimony] | None = None
+        self._testified: Testimony | None = None  # the last inquiry since the last poll
+        self._skips_poll = False  # a poll of a silent host could last for this host's whole turn
 
     async def step(self) -> None:
         async with self._deciding:
             is_armed = self._is_testing or self.copy.outline.the_pair().is_fenced
             may_fence = is_armed and not self._is_stopping
+            skips_poll, self._skips_poll = self._skips_poll, False
             if self._has_ended:
                 pause_s = PATIENCE_S
-            elif await self.copy.poll(may_fence=may_fence):
-                pause_s, self._suspected = self.copy.pause_s, None
-                await self._fencer.forget()
+            elif not skips_poll and await self.copy.poll(may_fence=may_fence):
+                pause_s = self.copy.pause_s
+                await self._end_suspicion()
             else:
                 pause_s = await self._take_over_if_safe()
         await self._pause(pause_s)
+
+    async def _end_suspicion(self) -> None:
+        inquiry, self._inquiry, self._testified, self._suspected = self._inquiry, None, None, None
+        await cancel_all(inquiry)
+        await self._fencer.forget()
 
     async def _pause(self, pause_s: float) -> None:
         """Ends early if the manager is gone. After a boot, it waits for the next poll."""
@@ -101,6 +110,7 @@ class StandbyManager:
                         await self.copy.poll(may_fence=False)
 
     async def stop(self) -> None:
+        await self._end_suspicion()
         await self.copy.stop()
 
     def has_copy(self) -> bool:
@@ -180,7 +190,7 @@ class StandbyManager:
             if not (testimony.reach_manager or testimony.know_later or self.is_departing()):
                 self._take_over(self._complete_records(), testimony, "it has shut down")
             return _RETRY_S
-        early_s = copy.answered_s + first_probe_s(is_manager=False) - self._clock.monotonic_s()
+        early_s = copy.answered_s + STANDBY_PROBE_S - self._clock.monotonic_s()
         if early_s > _RETRY_S or copy.window_left_s <= 0 or not copy.outline.the_pair().is_fenced:
             return _RETRY_S
         await self._clock.sleep(max(0.0, early_s))
@@ -192,26 +202,33 @@ class StandbyManager:
         copy, manager = self.copy, self._manager()
         # A damaged copy must not cost a fence.
         records = self._suspected = self._suspected or self._complete_records()
-        inquiry = asyncio.create_task(self._ask_hosts(), name="witnesses")
+        self._inquire()
 
         def standing() -> Standing:
-            may_lead = not (inquiry.result().know_later or self.is_departing())
+            known = self._inquire()
+            may_lead = known is not None and not (known.know_later or self.is_departing())
             return Standing(
                 is_manager=False,
                 quiet_s=self._clock.monotonic_s() - copy.answered_s,
                 left_s=copy.window_left_s if may_lead else 0.0,
                 announces_stop=copy.announces_stop,
-                is_seen=bool(inquiry.result().reach_manager),
+                is_seen=bool(known and known.reach_manager),
             )
 
-        try:
-            step = await self._fencer.examine(manager, records, copy.answered_s, standing, inquiry)
-        finally:
-            await cancel_all(inquiry)
+        step = await self._fencer.examine(manager, records, copy.answered_s, standing)
+        self._skips_poll = self._fencer.was_silent and not step
         is_off = step and await self._fencer.power_cycle(manager, step, copy.window_left_s)
-        if step and is_off and copy.window_left_s > 0:
+        if step and is_off and self._testified and copy.window_left_s > 0:
             why = f"it had stopped answering, and was switched off with {step[0].agent}"
-            self._take_over(records, inquiry.result(), why)
+            self._take_over(records, self._testified, why)
+
+    def _inquire(self) -> Testimony | None:
+        """Returns the latest testimony. A host that does not answer must not delay the probes."""
+        inquiry = self._inquiry
+        if inquiry is None or inquiry.done():
+            self._inquiry = asyncio.create_task(self._ask_hosts(), name="witnesses")
+            self._testified = None if inquiry is None else inquiry.result()
+        return self._testified
 
     # --- commands ---------------------------------------------------------------------------
 
