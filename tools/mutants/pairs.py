@@ -117,6 +117,14 @@ MUTANTS = (
         "tests/manager/test_fence_decision.py",
     ),
     mutant(
+        "pair-restarted-turns",
+        "a manager that has restarted counts its turns from its own start",
+        _PAIR + "active_manager.py",
+        ("has_restarted=not replication.lives", "has_restarted=False"),
+        "tests/sim/pair/test_outages.py::test_orders_do_not_cross_if_the_manager_restarts_during_"
+        "an_outage[7.5]",
+    ),
+    mutant(
         "pair-release",
         "a standby that shuts down keeps its hold, so that the manager fences it",
         _PAIR + "standby_manager.py",
