@@ -197,27 +197,7 @@ def without_lost_head(context: PlanningContext, volume: Volume) -> Volume:
 
 def attach_volume(context: PlanningContext, request: AttachVolume) -> Job:
     """Starts attaching the volume and returns the job. If its head is unreachable or only repairs
-    it, the volume moves to the requested one. `force` also applies to its followers."""
-    job = _attach(context, request)
-    volume = context.records.volume(request.volume)
-    for each in led_followers(context.records, volume) if request.force else ():
-        if _awaits_force(context, each, NodeId(request.head)):
-            _attach(context, msgspec.structs.replace(request, volume=each.name, also=False))
-    return job
-
-
-def _awaits_force(context: PlanningContext, follower: Volume, head: NodeId) -> bool:
-    """A follower that runs on the head, or that a reachable head releases, needs no force."""
-    on = follower.user_attachment()
-    if on is None or on.state is AttachmentState.UNFENCED:
-        return True
-    if on.head != head:
-        return not context.node_status[on.head].online
-    is_running = on.state is AttachmentState.ATTACHED and not is_interrupted(context, follower)
-    return not (is_running or on.state is AttachmentState.DETACHING)
-
-
-def _attach(context: PlanningContext, request: AttachVolume) -> Job:
+    it, the volume moves to the requested one."""
     volume = with_first_use(context.records.volume(request.volume))
     head = context.records.node(request.head)
     job = _attach(context, volume, head, request)
