@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 
 from vastskyd.model.api.requests import ChangeRequest
-from vastskyd.model.cluster.pairs import Step
+from vastskyd.model.cluster.pairs import FenceDevice
 from vastskyd.model.ids import JobId, NodeId
 
 
@@ -40,5 +40,7 @@ class NoteFenced(ChangeRequest):
     """Records that these devices have switched the standby manager off. Answer: Done."""
 
     node: NodeId
-    step: Step
+    device: FenceDevice
     is_test: bool = False
+    with_devices: tuple[FenceDevice, ...] = ()
+    """The other devices of its step."""

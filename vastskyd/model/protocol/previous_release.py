@@ -8,7 +8,7 @@ from typing import Final
 
 RELEASE: Final = "0.10.0"
 
-NEW: Final[frozenset[str]] = frozenset({"AdoptStore.force"})
+NEW: Final[frozenset[str]] = frozenset({"AdoptStore.force", "NoteFenced.with_devices"})
 """The requests ("Type"), fields ("Type.field") and enum members ("Type.value") that it lacks, at
 any depth of a request. They are refused until all hosts are upgraded: manager/state/upgrade.py."""
 

@@ -160,7 +160,8 @@ def note_fenced(context: PlanningContext, request: NoteFenced) -> None:
     if not (context.node_status[node.id].online or node.lost):
         context.records.update(node, lost=True, powered_off=True)
     if request.is_test and context.records.pair:
-        context.records.put(context.records.the_pair().with_tested(node.id, request.step))
+        step = (request.device, *request.with_devices)
+        context.records.put(context.records.the_pair().with_tested(node.id, step))
     why = "as a test" if request.is_test else "because it had stopped answering"
-    message = f"{node.id} was switched off with {request.step[0].agent} {why}"
+    message = f"{node.id} was switched off with {request.device.agent} {why}"
     context.event(Severity.WARNING, "node-fenced", node.id, message)

@@ -204,7 +204,9 @@ class ActiveManager:
             if self._clock.monotonic_s() > end_s:
                 break
             await self._clock.sleep(_SESSION_POLL_S)
-        await self.execute(NoteFenced(node=self._name, step=step, is_test=is_test))
+        await self.execute(
+            NoteFenced(node=self._name, device=step[0], with_devices=step[1:], is_test=is_test)
+        )
 
     async def test_fence(self, request: requests.FenceNode) -> views.FenceTest:
         self.check_leading()
