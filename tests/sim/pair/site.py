@@ -12,7 +12,7 @@ from tests.sim.disaster import ledger, site
 from tests.sim.moves import add_disk
 from tests.sim.shapes import all_roles
 from vastskyd.config.settings import Timeouts
-from vastskyd.manager.state.cluster_state import Transaction, load
+from vastskyd.manager.state.cluster_state import Transaction, load, read
 from vastskyd.manager.state.policy import Policy
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.pairs import FenceDevice
@@ -125,7 +125,12 @@ class PairSite(site.Site):
             raise AssertionError(f"not healthy: {self.last_status}") from error
 
     def _are_legs_in_sync(self):
-        segments = (each for volume in self.state().volumes.values() for each in volume.segments)
+        """A commit reaches the standby manager's copy a moment after the manager's database."""
+        state = self.state()
+        volumes = [*state.volumes.values()]
+        if standby := state.the_cluster().standby_manager:
+            volumes += read(self.world.pair_disks[standby].copy.rows("volumes")).volumes.values()
+        segments = (each for volume in volumes for each in volume.segments)
         return all(len(each.in_sync()) == len(each.legs) for each in segments)
 
     async def ctl(self, command, host=""):
