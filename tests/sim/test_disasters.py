@@ -3,12 +3,11 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import Mock
 
 import pytest
 
 from tests.sim.disaster import storm as storms
-from tests.sim.disaster.ledger import Ledger
 from tests.sim.disaster.storm import DisasterStorm
 from tests.sim.disaster.virtual_storm import VirtualStorm
 from tests.sim.fixtures.managers import have
@@ -21,17 +20,9 @@ THREE_HOSTS = 7
 
 
 @pytest.mark.regression
-@pytest.mark.parametrize("seed", [202, 1107])
+@pytest.mark.parametrize("seed", [202, 1107, 1158])
 def test_following_the_advice_repairs_a_disaster(seed: int) -> None:
     DisasterStorm.run_seed(seed)
-
-
-@pytest.mark.regression
-def test_first_manager_is_lost_while_others_are_added(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Checks only the advice. Old managers run beside a cluster that was founded from its disks,
-    and a second founding loses their writes: see known-issues.md."""
-    monkeypatch.setattr(Ledger, "check", AsyncMock())
-    DisasterStorm.run_seed(1158)
 
 
 def test_seed_determines_the_run() -> None:

@@ -66,4 +66,11 @@ MUTANTS = (
         ("outsider=is_unlisted if before is None else before.outsider,", "outsider=False,"),
         "tests/sim/test_old_manager_advice.py::test_advice_during_and_after_the_founding",
     ),
+    mutant(
+        "founding-shares-history-with-old-cluster",
+        "a later recovery misses old managers without a new history, so their writes are discarded",
+        "vastskyd/manager/recovery_mode.py",
+        ("self._left_behind() or outsiders(records) or", "self._left_behind() or"),
+        "tests/sim/test_old_cluster_writes.py::test_old_hosts_join_the_new_cluster",
+    ),
 )

@@ -384,7 +384,7 @@ class RecoveryMode:
 
     def starts_history(self, records: ClusterState) -> bool:
         """Returns whether other managers may continue without the rebuilt records, or have."""
-        if self._left_behind() or isinstance(self._why, SupersededError):
+        if self._left_behind() or outsiders(records) or isinstance(self._why, SupersededError):
             return True
         known = records.the_cluster().history.number
         if any(disk.history > known for disk in records.disks.values()):
