@@ -189,6 +189,7 @@ def test_busy_hosts_cost_no_fence(pair: Pair) -> None:
     pair.switch.requests.clear()
     for host in (manager, standby):
         host.run(BUSY, LIMIT_S)
+        pair.cluster.await_no_problems()  # a query of the device may have timed out meanwhile
         pair.await_health()
     assert pair.switch.requests == []
     assert pair.manager is manager
