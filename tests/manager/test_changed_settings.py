@@ -11,6 +11,7 @@ from vastskyd.model.volume_fields import VOLUME_FIELDS, Kept
 NOT_DESCRIBED = {
     "size_bytes", "applied", "created_s", "home", "identity", "last_use", "lost_standby",
     "scrub_failed_s", "scrubbed", "followed_by", "missing_followers", "copy_of", "given_up",
+    "restored_s",
 }  # fmt: skip
 
 
