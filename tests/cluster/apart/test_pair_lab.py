@@ -201,7 +201,7 @@ def test_a_hung_host_is_fenced(pair: Pair, part: str) -> None:
     hosts = [pair.manager, pair.standby]
     hung, survivor = hosts if part == "manager" else hosts[::-1]
     pair.ask_on(survivor)
-    with pair.under_load(f"hung {part}", db=[hung, survivor], docs=[survivor]):
+    with pair.under_load(f"hung-{part}", db=[hung, survivor], docs=[survivor]):
         hung.run(f"{drop_in('Restart=no')}; {signal_daemon('STOP')}", LIMIT_S)
         pair.await_services(survivor)
     pair.boot_fenced(hung)
