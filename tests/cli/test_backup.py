@@ -1,6 +1,7 @@
 """Tests `vastskyctl cluster backup` and `cluster restore`."""
 
 import io
+import os
 import shutil
 import subprocess
 import tarfile
@@ -16,6 +17,7 @@ from tests.cli.conftest import runner
 from tests.fakes.addresses import FakeAddresses
 from vastskyd.cli.commands.cluster import backup as commands
 from vastskyd.cli.main import main
+from vastskyd.cli.new_file import make_private
 from vastskyd.config.settings import Config
 from vastskyd.kernel.clock import SystemClock
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction, read
@@ -224,3 +226,34 @@ def test_the_only_manager_ignores_a_ca_that_remains_in_its_records(hosts: Hosts)
     Authorities.load(ca).begin(time.time(), new_key=True).promote().forget()
     hosts.run("new", "restore", "-", "--yes", typed=hosts.run("m1", "backup", "-").stdout_bytes)
     assert files(hosts.state("new") / "ca") == files(ca)
+
+
+@pytest.mark.parametrize("mode", [0o644, 0o660])
+def test_backup_is_refused_where_others_could_read_it(
+    hosts: Hosts, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, mode: int
+) -> None:
+    hosts.found("a")
+    (nas := tmp_path / "nas").mkdir()
+    assert hosts.run("a", "backup", str(nas)).exit_code == 0
+    (earlier,) = nas.iterdir()
+    create = os.open
+    monkeypatch.setattr("os.open", lambda *args, **more: with_mode(create(*args, **more)))
+    monkeypatch.setattr("os.fchmod", lambda *_: None)
+
+    def with_mode(fd: int) -> int:
+        if os.readlink(f"/proc/self/fd/{fd}").endswith(".part"):
+            os.chmod(fd, mode)
+        return fd
+
+    assert "--allow-readable" in hosts.run("a", "backup", str(nas), "--keep", "1").output
+    assert list(nas.iterdir()) == [earlier]
+    assert hosts.run("a", "backup", str(nas / "new"), "--allow-readable").exit_code == 0
+    assert (nas / "new").stat().st_size
+
+
+def test_a_redirected_output_is_made_private(tmp_path: Path) -> None:
+    with (tmp_path / "out").open("wb") as output, open(os.devnull, "wb") as device:
+        os.fchmod(output.fileno(), 0o644)
+        assert make_private(output)
+        assert make_private(device)
+    assert (tmp_path / "out").stat().st_mode & 0o777 == 0o600

@@ -1,10 +1,10 @@
-"""Writes files atomically."""
+"""Writes files atomically, and keeps them from other users."""
 
 import os
 import stat
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import IO
 
@@ -41,3 +41,21 @@ def new_file(name: str) -> Iterator[IO[bytes]]:
     except BaseException:
         part.unlink(missing_ok=True)
         raise
+
+
+def make_private(file: IO[bytes]) -> bool:
+    """Restricts a regular file to its owner. Returns False if others can still read it, because its
+    file system ignores modes."""
+    try:
+        fd = file.fileno()
+    except OSError:  # a stream in memory
+        return True
+    if _is_readable_by_others(fd):
+        with suppress(OSError):
+            os.fchmod(fd, 0o600)
+    return not _is_readable_by_others(fd)
+
+
+def _is_readable_by_others(fd: int) -> bool:
+    mode = os.fstat(fd).st_mode
+    return stat.S_ISREG(mode) and bool(mode & (stat.S_IRGRP | stat.S_IROTH))

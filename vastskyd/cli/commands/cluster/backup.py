@@ -12,7 +12,7 @@ from typing import IO, TYPE_CHECKING
 
 import click
 
-from vastskyd.cli.new_file import new_file
+from vastskyd.cli.new_file import make_private, new_file
 from vastskyd.cli.options import json_option, option, yes_option
 from vastskyd.cli.outcome import wants_json
 from vastskyd.cli.output.text import confirm, print_json, print_properties, print_result, say
@@ -36,9 +36,11 @@ config_option = option(
 @click.argument("target", metavar="FILE|DIRECTORY|-", type=click.Path(readable=False))
 @option("--keep", type=click.IntRange(1, 10_000), metavar="N",
         help="Keep only this cluster's newest N backups in DIRECTORY.")  # fmt: skip
+@option("--allow-readable", is_flag=True, help="Write the backup even if its file system shows"
+        " it as readable by other users.")  # fmt: skip
 @config_option
 @json_option
-def backup(target: str, keep: int | None, config: Path | None) -> None:
+def backup(target: str, keep: int | None, allow_readable: bool, config: Path | None) -> None:
     """Back up the manager's identity, CA key and database.
 
     Run this as root on the manager; vastskyd need not be running. In a DIRECTORY, the file gets a
@@ -72,6 +74,8 @@ def backup(target: str, keep: int | None, config: Path | None) -> None:
     view = archive.view(file)  # fails if the database in it is unreadable
     try:
         with new_file(file) as output:
+            if not (make_private(output) or allow_readable):
+                raise _readable_error(file)
             write(archive, output)
             output.flush()
             _check(output, archive, file)
@@ -81,6 +85,15 @@ def backup(target: str, keep: int | None, config: Path | None) -> None:
         old.unlink()
     what = f"{view.nodes} nodes, {view.disks} disks and {view.volumes} volumes"
     print_result(view, f"{file}: cluster {view.cluster_name} with {what}", err=target == "-")
+
+
+def _readable_error(file: str) -> DeniedError:
+    where = "the standard output" if file == "-" else file
+    return DeniedError(
+        f"other users could read the CA key in {where}, because its file system ignores modes",
+        hint="mount it with file_mode=0600 (SMB) or fmask=0177 (FAT), or choose another place; if"
+        " its server keeps other users out, add --allow-readable",
+    )
 
 
 def _prefix(archive: "Backup") -> str:

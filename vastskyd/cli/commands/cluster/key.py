@@ -9,6 +9,8 @@ from functools import partial
 from vastskyd.cli.aliases import group
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import check_request
+from vastskyd.cli.new_file import make_private
+from vastskyd.cli.notices import warn
 from vastskyd.cli.options import json_option, option
 from vastskyd.cli.outcome import excused, outcome, wants_json
 from vastskyd.cli.output.text import print_result, say
@@ -66,6 +68,8 @@ def create(replace: bool, if_not_exists: bool) -> None:
 def _print(new: views.NewKey) -> None:
     """Prints and flushes the key, so that its user has it before the cluster does."""
     try:
+        if _is_file() and not make_private(sys.stdout.buffer):
+            warn("other users can read the key's file, because its file system ignores modes")
         print_result(new, new.key, changed=True)
         sys.stdout.flush()
         if _is_file():
