@@ -45,7 +45,8 @@ rpc.nfsd --no-nfs-version 3 --grace-time 10 16
 """
 SMB_SERVER = f"""\
 set -e
-printf '%s\\n' '[{NAME}]' 'path = {FILES}' 'read only = no' 'sync always = yes' >/etc/samba/smb.conf
+printf '%s\\n' '[{NAME}]' 'path = {FILES}' 'read only = no' 'sync always = yes' \\
+    'server smb encrypt = required' >/etc/samba/smb.conf
 groupadd --gid {GROUP_ID} share
 useradd --gid {GROUP_ID} {USER}
 printf '%s\\n' {PASSWORD} {PASSWORD} | smbpasswd -s -a {USER}

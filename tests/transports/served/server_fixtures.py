@@ -160,8 +160,8 @@ class Server:
     def _client(self, login: str) -> list[str]:
         return ["smbclient", "-s", "/dev/null", "-U", login, f"//{ADDRESS}/docs"]
 
-    def ask(self, login: str, commands: str) -> str:
-        return self.host.run(*self._client(login), "-c", commands, check=False).stdout
+    def ask(self, login: str, commands: str, *options: str) -> str:
+        return self.host.run(*self._client(login), *options, "-c", commands, check=False).stdout
 
     def session(self, login: str) -> subprocess.Popen[str]:
         return self.host.start("stdbuf", "-oL", *self._client(login))

@@ -106,6 +106,14 @@ def test_only_users_with_their_password_have_access(server: Server) -> None:
 
 
 @pytest.mark.long
+@pytest.mark.parametrize(("dialect", "is_encrypted"), [("SMB3", True), ("SMB2_10", False)])
+def test_clients_encrypt_if_they_can(server: Server, dialect: str, is_encrypted: bool) -> None:
+    output = server.ask("alice%first", "mkdir d", "--max-protocol", dialect, "--debuglevel=5")
+    assert server.host.sh(f"ls {FILES}") == "d\n"
+    assert ("Encrypted SMB2 message" in output) == is_encrypted
+
+
+@pytest.mark.long
 def test_the_server_sees_only_its_own_files_and_versions(server: Server) -> None:
     server.host.sh(f"""
         mkdir -p /srv/vastsky/other /srv/vastsky/.versions/other {FILES}/../state

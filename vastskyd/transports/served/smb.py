@@ -78,6 +78,8 @@ def _server_options(volume: VolumeId, runtime: str) -> dict[str, str]:
         "check password script": "/bin/false",
         "restrict anonymous": "2",
         "server min protocol": "SMB2_10",
+        # SMB 2.1 has no encryption, so `required` would lock out its clients.
+        "server smb encrypt": "desired",
         # smbd binds the wildcard address, which works while the link is down.
         "smb ports": "445",
         "disable netbios": "yes",
