@@ -22,7 +22,7 @@ PLANTING = (
     "share user add docs alice",
     "objects key add media app --key-id APPLICATION0123456789 --secret-file -",
     "objects create outer 1G --address 192.0.2.21/24 --index postgresql://u@db/objects"
-    " --index-password-file -",
+    "?sslmode=require --index-password-file -",
     "backup target add s3 s3:https://host/bucket --s3-access-key ID --s3-secret-key-file - {0}",
     "backup target add rest rest:https://host --rest-user u --rest-password-file - {0}",
 )

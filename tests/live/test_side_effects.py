@@ -244,7 +244,7 @@ def test_a_repeated_creation_needs_no_deleted_secret(session: Session) -> None:
         (
             "objects create s 1G --address 192.0.2.20/24",
             "",
-            "--index postgresql://u@h/d --index-password-file",
+            "--index postgresql://u@h/d?sslmode=require --index-password-file",
         ),
         ("objects key add s app", "", "--secret-file"),
     ):

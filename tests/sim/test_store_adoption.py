@@ -14,7 +14,11 @@ MISTAKES = {
     "index": {"index": "payroll"},
     "id": {"sets": ("2=media-set-1",)},
     "swapped": {"index": "media-set-1", "sets": ("1=media-index",)},
-    "external": {"index": "", "index_url": "postgresql://db/x", "sets": ("1=payroll",)},
+    "external": {
+        "index": "",
+        "index_url": "postgresql://db/x?sslmode=disable",
+        "sets": ("1=payroll",),
+    },
 }
 
 

@@ -95,6 +95,8 @@ REFUSED = [
     (NO_INDEX | {"index_url": "postgresql://u:hunter2/x@db/o"}, InvalidError, "URL is not valid"),
     (NO_INDEX | {"index_url": "postgresql://[/o"}, InvalidError, "URL is not valid"),
     (NO_INDEX | {"index_url": "postgresql://db:x/o"}, InvalidError, "URL is not valid"),
+    (NO_INDEX | {"index_url": "postgresql://db/o"}, InvalidError, "needs a valid sslmode"),
+    (NO_INDEX | {"index_url": "postgresql://db/o?sslmode=on"}, InvalidError, "valid sslmode"),
     ({"head": "n2"}, ConflictError, "n2 .* lacks postgresql"),
     ({"standby": ("n2",)}, ConflictError, "n2 .* lacks postgresql"),
 ]
@@ -260,6 +262,8 @@ async def test_settings_reach_all_gateways(cluster: SimCluster) -> None:
         third = new_store("third", address="192.0.2.22/24", **NO_INDEX | {"index_url": url})
         with pytest.raises(ConflictError, match="media uses the index"):
             await cluster.ask(third)
+    with pytest.raises(InvalidError, match="sslmode"):
+        await cluster.ask(requests.SetStore(store="media", index_url=URL.partition("?")[0]))
     assert len({service.port for _, service in gateways(cluster).values()}) == 4
     assert len({service.authority for _, service in gateways(cluster).values()}) == 2
     await cluster.do(spread(at_name="v1"))

@@ -70,7 +70,7 @@ def set_store(context: PlanningContext, request: requests.SetStore) -> Job:
         changes["locations"] = check_locations(request.locations)
         if request.locations > store.settings.locations:
             _check_writable(store, store.settings.sets, request.locations)
-    if request.index_url:
+    if request.index_url not in ("", store.settings.index_url):
         if not store.settings.index_url:
             raise ConflictError(
                 f"object store {store.name} has its own index, which cannot be replaced",

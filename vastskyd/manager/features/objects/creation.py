@@ -173,6 +173,7 @@ def checked_url(context: PlanningContext, store: VolumeId, text: str) -> str:
             raise ConflictError(
                 f"object store {other.name} uses the index {shown}", hint="use another database"
             )
+    store_checks.check_ssl_mode(text)
     return text
 
 

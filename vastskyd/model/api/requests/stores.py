@@ -38,7 +38,8 @@ class NewStore(OnHeads, kw_only=True):
     """Refuse a new address with `AddressInUse` if another machine answers for it. Without this, the
     request succeeds with a warning."""
     index_url: str = ""
-    """The postgresql:// URL of a database to use as the index, instead of a volume."""
+    """The postgresql:// URL of a database to use as the index, instead of a volume. It needs the
+    parameter sslmode."""
     locations: int = 1
     """The number of racks that receive each file. It needs as many sets, which are served by the
     head and by standby heads in other racks."""

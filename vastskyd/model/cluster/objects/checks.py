@@ -3,13 +3,14 @@
 import re
 from collections.abc import Callable
 from typing import Final
-from urllib.parse import unquote, urlsplit
+from urllib.parse import parse_qs, unquote, urlsplit
 
 from vastskyd.model.cluster.objects.stores import WEIGHT_MAX
 from vastskyd.model.errors import InvalidError
 
 KEYS_MAX: Final = 100
 LIST_MAX: Final = 32
+_SSL_MODES = ("disable", "allow", "prefer", "require", "verify-ca", "verify-full")
 _URL_MAX: Final = 1024
 # Leaves space for -set-65535 in a volume's name.
 _STORE: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,53}")
@@ -95,6 +96,17 @@ def index_url(text: str) -> str:
             " characters",
         )
     return text
+
+
+def check_ssl_mode(url: str) -> None:
+    """Without the parameter, asyncpg neither requires TLS nor verifies the server."""
+    modes = parse_qs(urlsplit(url).query).get("sslmode", [""])
+    if modes[-1] not in _SSL_MODES:
+        raise InvalidError(
+            "the index URL needs a valid sslmode, which says how its server is verified",
+            hint="add the parameters sslmode=verify-full&sslrootcert=FILE, with a CA file below"
+            " /etc on every head; or sslmode=prefer, if you trust the network",
+        )
 
 
 def database_of(url: str) -> tuple[str, str]:
