@@ -337,6 +337,7 @@ def test_the_shipped_example_documents_every_option_with_its_default(tmp_path: P
         "addresses",
         "auto_enroll",
         "xmlrpc.listen",
+        "xmlrpc.allow",
         "metrics.listen",
         "serve.units",
         "serve.mount_points",
@@ -373,6 +374,14 @@ def test_an_impossible_target_name_is_accepted_with_a_warning(tmp_path: Path, na
     assert load(path, warn=warnings.append).backup.unlimited_targets == ("unknown", name)
     (warning,) = warnings
     assert warning.startswith(f'{path}:2: "{name}" in backup.unlimited_targets is not a name')
+
+
+@pytest.mark.parametrize("allow", ["", 'allow = ["127.0.0.1/32"]'])
+def test_xmlrpc_admits_nobody_by_default_but_vastskyd_starts(tmp_path: Path, allow: str) -> None:
+    path = written_files(tmp_path, f'[xmlrpc]\nlisten = ["127.0.0.1"]\n{allow}')
+    warnings: list[str] = []
+    assert bool(load(path, warn=warnings.append).xmlrpc.allow) == bool(allow)
+    assert ["without xmlrpc.allow" in each for each in warnings] == [True] * (not allow)
 
 
 def test_check_config_prints_warnings_on_standard_output(tmp_path: Path) -> None:

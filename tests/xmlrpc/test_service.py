@@ -39,7 +39,7 @@ async def test_listener_follows_the_configuration() -> None:
     service = xmlrpc_listener(nobody, XmlRpc())
     running = asyncio.create_task(service.run())
     await until_served(port, served=False)
-    service.configure(XmlRpc(listen=("127.0.0.1",), port=port))
+    service.configure(XmlRpc(listen=("127.0.0.1",), port=port, allow=("127.0.0.1/32",)))
     await until_served(port, served=True)
     assert await asyncio.to_thread(events, port) == []
     service.configure(XmlRpc())

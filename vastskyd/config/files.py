@@ -68,8 +68,20 @@ def read(path: Path, *, needed: bool = False) -> Reading:
         config=config,
         origins=origins,
         mistakes=(*mistakes, *_conflicts(config, origins, {each.key for each in mistakes})),
-        warnings=tuple(line for each in settings.values() for line in impossible_names(each)),
+        warnings=(
+            *(line for each in settings.values() for line in impossible_names(each)),
+            *_missing_clients(config, origins),
+        ),
     )
+
+
+def _missing_clients(config: Config, origins: dict[str, Place]) -> Iterator[str]:
+    """A mistake would keep vastskyd from starting, and so from serving its disks."""
+    if config.xmlrpc.listen and not config.xmlrpc.allow:
+        yield (
+            f"{origins['xmlrpc.listen']}: XML-RPC refuses all calls without xmlrpc.allow; list the"
+            ' networks whose users may delete volumes, as in allow = ["192.0.2.0/24"]'
+        )
 
 
 def _text(file: Path, *, needed: bool = True) -> str | Mistake | None:

@@ -194,7 +194,7 @@ class XmlRpc(Record):
 
     listen: Annotated[tuple[str, ...], msgspec.Meta(max_length=ADDRESSES_MAX)] = ()
     port: Annotated[int, msgspec.Meta(ge=1, le=PORT_MAX)] = 8881
-    allow: Annotated[tuple[str, ...], msgspec.Meta(max_length=64)] = ("127.0.0.0/8", "::1/128")
+    allow: Annotated[tuple[str, ...], msgspec.Meta(max_length=64)] = ()
 
 
 class Metrics(Record):
