@@ -108,6 +108,19 @@ async def test_no_agent_starts_with_an_unsafe_option(host, line):
     assert not host.unit_arguments()
 
 
+@pytest.mark.parametrize(
+    ("agent", "option"),
+    [("fence_ipmilan", "hexadecimal-kg"), ("fence_vmware", "password"), ("fence_vmware", "passwd")],
+)
+async def test_a_visible_secret_is_refused_at_set_up_but_not_in_a_takeover(host, agent, option):
+    host.script(agent, "exit 0")
+    device = FenceDevice(agent=agent, options={option: "c0ffee"})
+    with pytest.raises(InvalidError, match="could read it with ps"):
+        await host.agents.check(device)
+    assert not host.unit_arguments()
+    await host.agents.power_off(device, 60)
+
+
 async def test_an_agent_that_only_acknowledges_is_not_started(host):
     host.script("fence_ack_manual", "exit 0")
     with pytest.raises(InvalidError, match="cannot switch a host off"):

@@ -77,6 +77,7 @@ class FenceAgentUnits:
         self._stopping: set[asyncio.Task[None]] = set()
 
     async def check(self, device: FenceDevice) -> None:
+        fence_options.check_hidden(device)
         self._check_runnable(device)
         agent = device.agent
         described = await self._ask(FenceDevice(agent=agent), "metadata", CHECK_TIMEOUT_S)

@@ -85,6 +85,21 @@ def check_safe(device: FenceDevice) -> None:
         _check_value(device.agent, _normal(name), value)
 
 
+def check_hidden(device: FenceDevice) -> None:
+    """Raises InvalidError for a secret that the agent passes to a program as an argument. Unlike
+    `check_safe`, this does not apply to a takeover, which must work with any stored device."""
+    names = {_normal(name) for name, value in device.options.items() if value}
+    if "hexadecimal_kg" in names:
+        name, hint = "hexadecimal_kg", "remove the Kg key from the controller, or use fence_redfish"
+    elif device.agent == "fence_vmware" and not names.isdisjoint(PASSWORDS):
+        name, hint = "password of fence_vmware", "use fence_vmware_rest or fence_vmware_soap"
+    else:
+        return
+    raise InvalidError(
+        f"the option {name} is not allowed: every local user could read it with ps", hint=hint
+    )
+
+
 def _check_value(agent: str, name: str, value: str) -> None:
     if not value and name not in PASSWORDS:
         raise InvalidError(f"the option {name} is empty", hint="give it a value, or remove it")
