@@ -475,6 +475,21 @@ def test_a_daemon_that_ends_while_nfsd_starts_is_noticed(head, nfs_files):
     assert head.step("nfs_run", stubs) == "rpc.mountd did not start\n"
 
 
+@pytest.mark.parametrize("entry", ["home", ".secret"])
+def test_nfs_first_starts_only_without_foreign_entries(head, nfs_files, entry):
+    def problem():
+        return head.step("nfs_run", NFS_STUBS + "\nexportfs() { return 1; }")
+
+    head.sh(f"cd {MOUNT}; mkdir files lost+found {entry}")
+    assert f"NFS clients could reach `{entry}`" in problem()
+    assert head.directory.has("unusable")
+    head.sh(f"cd {MOUNT}; mv {entry} files")
+    assert problem().startswith("cannot export")
+    # A failover, or the first start after an upgrade.
+    head.sh(f"cd {MOUNT}; mkdir {entry}; touch state/nfs/main.sqlite")
+    assert problem().startswith("cannot export")
+
+
 def test_a_stop_expires_the_clients_that_left_while_the_server_was_reachable(head, nfs_files):
     stubs = """
         unshare() { :; }; rpc.mountd() { nfsdcld; }

@@ -112,8 +112,8 @@ def adopt(name: str, settings: dict[str, Any], options: RequestOptions) -> None:
     """Share an existing volume, such as a clone of a share.
 
     The volume needs a file system and must not be mounted. Clients see only its directory `files`,
-    which is created if necessary. Remove confidential data from other directories: NFS clients can
-    reach it by guessing file handles. An attached volume keeps its head.
+    which is created if necessary. NFS does not start until everything else has been moved there, or
+    off the volume. An attached volume keeps its head.
 
     The head also creates the directory `state`, and changes the file system's root to owner root,
     group 60999 and mode 0710. Removing the share does not undo that. It refuses a volume that has a

@@ -56,10 +56,23 @@ expire_absent_clients() {
     done
 }
 
+# Without subtree checks, a client can reach the whole file system by guessing file handles. A share
+# that has been exported with these contents has nfsdcld's records, and must always start again.
+check_top_directory() {
+    local name
+    [[ -z $(find "$MOUNT/state/nfs" -mindepth 1 -print -quit) ]] || return 0
+    name=$(find "$MOUNT" -mindepth 1 -maxdepth 1 ! -name files ! -name state ! -name lost+found \
+        -printf %f -quit)
+    name=${name//[^[:print:]]/?}
+    [[ -z $name ]] || unusable "NFS clients could reach \`${name::64}\` outside the share; on the head," \
+        "move everything in $MOUNT except files, state and lost+found into files, or off the volume"
+}
+
 # Runs in the unit's own mount namespace. It uses the files of nfsd(7) because rpc.nfsd would also
 # set the grace time of the host's lock manager.
 nfs_run() {
     local nfsd=/proc/fs/nfsd pipes=/var/lib/nfs/rpc_pipefs
+    check_top_directory
     disable_leases
     raise_inotify_limit # `sysctl --system` may have lowered it since net_start
     : >/var/lib/nfs/etab
@@ -88,7 +101,7 @@ nfs_run() {
     must "start nfsd" unshare --uts bash -c \
         "echo $NAMESPACE >/proc/sys/kernel/hostname && echo 16 >$nfsd/threads"
     kill -0 "$exporter" 2>/dev/null || fail "rpc.mountd did not start"
-    [[ ! -e $SETTINGS/problem ]] || rm -f "$SETTINGS/problem"
+    [[ ! -e $SETTINGS/problem ]] || rm -f "$SETTINGS/problem" "$SETTINGS/unusable"
     systemd-notify --ready
     # `wait -n` ignores a process that has already ended.
     ! { kill -0 "$tracker" && kill -0 "$exporter"; } 2>/dev/null || wait -n || true
