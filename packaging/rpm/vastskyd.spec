@@ -113,6 +113,7 @@ an object store need it, and those of its index also need PostgreSQL.
 
 %package -n vastsky-csi
 Summary:        Cluster block storage: CSI driver for Kubernetes and Nomad
+Requires:       nftables
 Requires:       python3-grpcio
 Requires:       python3-protobuf
 Requires:       python3-vastskyd = %{version}-%{release}

@@ -22,7 +22,9 @@ from tests.requirements import (
 from tests.waiting import HANG_LIMIT_S
 from vastskyd.drivers.csi.__main__ import serve
 from vastskyd.drivers.csi.devices import Devices
+from vastskyd.drivers.csi.packet_filter import ShareFilter
 from vastskyd.drivers.local_host import ThreadedHost
+from vastskyd.kernel.subprocesses import run
 from vastskyd.model.api import requests, views
 
 
@@ -107,6 +109,13 @@ class LocalDevices(Devices):
         await self._mount(source, path, "tmpfs", ("X-mount.mkdir", *flags))
 
 
+class LocalFilter(ShareFilter):
+    """Only checks the rules, because the driver runs in this machine's network."""
+
+    async def _load(self, script: str) -> None:
+        await run(("nft", "--check", "--file", "-"), 20, text=script)
+
+
 def _losetup(*arguments: str | Path) -> str:
     command = (require_program("losetup", "mount"), *arguments)
     return subprocess.check_output(command, text=True).strip()
@@ -115,4 +124,5 @@ def _losetup(*arguments: str | Path) -> str:
 if __name__ == "__main__":
     top = Path(sys.argv[1])
     (top / "dev").mkdir()
-    asyncio.run(serve(top / "csi.sock", LoopHost(top), LocalDevices(top / "dev", top / "cgroup")))
+    host, devices = LoopHost(top), LocalDevices(top / "dev", top / "cgroup")
+    asyncio.run(serve(top / "csi.sock", host, devices, LocalFilter(host, top / "shares")))

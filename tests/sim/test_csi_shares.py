@@ -14,7 +14,7 @@ from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.csi import Driver, restoring, run_drivers
 from tests.sim.shares import served, share_view
 from tests.sim.sharing import TWO_HOSTS
-from vastskyd.drivers.csi import arguments, catalog
+from vastskyd.drivers.csi import arguments, catalog, packet_filter
 from vastskyd.drivers.csi.service import status_of
 from vastskyd.model import errors
 from vastskyd.model.api import requests, views
@@ -302,3 +302,37 @@ def test_protected_clone_is_kept_and_reports_why_it_is_not_shared(run: Run) -> N
         assert served(cluster, (await cluster.volume("c")).head, "c")
 
     run(body, TWO_HOSTS)
+
+
+class RecordedFilter(packet_filter.ShareFilter):
+    rules, is_broken = "", False
+
+    async def _load(self, script: str) -> None:
+        if self.is_broken:
+            raise errors.DeviceError("nft is missing")
+        self.rules = script
+
+
+def test_every_node_filters_the_addresses_of_claims(run: Run, tmp_path: Path) -> None:
+    async def body(cluster: SimCluster, first: Driver, second: Driver) -> None:
+        def covers(shares: RecordedFilter) -> bool:
+            return "daddr { 192.0.2.100 }" in shares.rules
+
+        shares = RecordedFilter(second, tmp_path / "shares")
+        following = cluster.spawn(shares.follow())
+        await asyncio.sleep(10)
+        assert not shares.rules
+        await first.create("v", FILES, parameters=at("192.0.2.100-192.0.2.100/24"))
+        await cluster.until("it is covered", packet_filter.POLL_S + 1, lambda: covers(shares))
+        rebooted = RecordedFilter(None, tmp_path / "shares")
+        await rebooted.restore()
+        assert covers(rebooted)
+        shares.rules, shares.is_broken = "", True
+        await asyncio.sleep(2 * packet_filter.REFRESH_S)
+        shares.is_broken = False
+        await cluster.until("it is restored", packet_filter.POLL_S + 1, lambda: covers(shares))
+        await cluster.do(requests.DeleteShare(volume="v"))
+        await cluster.until("it is gone", 10, lambda: shares.rules == packet_filter.ruleset(()))
+        following.cancel()
+
+    run(body)

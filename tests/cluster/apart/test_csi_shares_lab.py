@@ -105,6 +105,9 @@ def test_claim_is_grown_cloned_and_deleted(site: Cluster) -> None:
     csi(first, ("CreateVolume", new_volume("v", FILES, 32, parameters=CLASS)), *start("v", FILES))
     csi(second, *start("v", FILES), *start("v", FILES))
     check_fs_group(first, second, "/mnt/v")
+    rules, other = "nft list table inet vastsky-csi", site[MANAGER]
+    eventually("a node without a mount filters", lambda: not other.run(rules, check=False).exit, 60)
+    assert "tcp dport 2049" in other.run(rules).stdout
     size = {"volume_id": "v", "capacity_range": {"required_bytes": 64 * MIB}}
     csi(first, ("ControllerExpandVolume", size))
     eventually("the file system has grown", lambda: size_mib(second, "/mnt/v") > 48, 60)

@@ -30,7 +30,7 @@ RUST_PROGRAMS = "usr/lib/cargo/bin/coreutils"
 # systemd only recommends libseccomp2, and ignores the units' system call filters without it.
 _MORE = (
     "linux-image-cloud-amd64 dbus-broker nfs-kernel-server samba python3-grpcio python3-protobuf"
-    " libseccomp2"
+    " libseccomp2 nftables"
 )
 
 

@@ -18,6 +18,7 @@ try:
     from vastskyd.drivers.csi.controller import Controller
     from vastskyd.drivers.csi.devices import Devices
     from vastskyd.drivers.csi.node import Node
+    from vastskyd.drivers.csi.packet_filter import ShareFilter
     from vastskyd.drivers.csi.service import Service, log
 except ModuleNotFoundError as missing:
     _HINT = "Install the package vastsky-csi, or run: pip install 'vastskyd[csi]'"
@@ -28,8 +29,9 @@ _RETRY_S = 2.0
 _GRACE_S = 10.0
 
 
-async def serve(socket: Path, host: ThreadedHost, devices: Devices) -> None:
+async def serve(socket: Path, host: ThreadedHost, devices: Devices, shares: ShareFilter) -> None:
     devices.hold_published()
+    await shares.restore()  # before kubelet starts any pod
     node = Node(host, devices, socket.with_suffix(".released"))
     service = Service(Controller(host), node)
     server = service.server()
@@ -40,11 +42,13 @@ async def serve(socket: Path, host: ThreadedHost, devices: Devices) -> None:
     notify("READY=1")
     release = asyncio.create_task(_release(node))
     sweep = asyncio.create_task(service.unstage_forgotten())
+    filtering = asyncio.create_task(shares.follow())
     try:
         await stopping.wait()
     finally:
         release.cancel()
         sweep.cancel()
+        filtering.cancel()
         await server.stop(_GRACE_S)
 
 
@@ -69,7 +73,8 @@ def main(socket: Path) -> None:
     try:
         with socket.with_suffix(".lock").open("w") as lock:  # gRPC would replace a live socket
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            asyncio.run(serve(socket, ThreadedHost(), Devices()))
+            host, state = ThreadedHost(), Path(os.environ.get("STATE_DIRECTORY", socket.parent))
+            asyncio.run(serve(socket, host, Devices(), ShareFilter(host, state / "shares")))
     except BlockingIOError:
         raise click.ClickException(f"another vastsky-csi listens on {socket}") from None
     except (OSError, RuntimeError, ValueError) as error:
