@@ -1,4 +1,6 @@
-"""The status asks for a new CA when a host that has held its key is no longer trusted."""
+"""The cluster gets a new CA, or asks for one, when a holder of its key is no longer trusted."""
+
+import asyncio
 
 import pytest
 
@@ -8,6 +10,7 @@ from tests.sim.fixtures.majorities import copied, power_cut, recover_on
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.cluster.records import JOINING_ROLES, Role
+from vastskyd.model.errors import BusyError
 from vastskyd.model.protocol.peer_requests import Join
 
 SHAPE = dict.fromkeys("abc", (tuple(Role), 0)) | {"d": (JOINING_ROLES, 0)}
@@ -20,8 +23,7 @@ async def exposures(cluster: CertifiedCluster) -> list[str]:
 
 
 async def remove(cluster: CertifiedCluster, name: str) -> None:
-    done = await cluster.ask(requests.RemoveNode(node=name))
-    assert list(done.warnings) == await exposures(cluster)
+    await cluster.ask(requests.RemoveNode(node=name))
 
 
 async def restrict(cluster: CertifiedCluster, name: str) -> None:
@@ -58,15 +60,70 @@ async def lose_in_a_rebuild(cluster: CertifiedCluster, name: str) -> None:
         await remove(cluster, name)
 
 
-@pytest.mark.parametrize("leave", [remove, restrict, reinstall, lose_in_a_rebuild])
+async def with_one_manager() -> CertifiedCluster:
+    cluster = CertifiedCluster(0, SHAPE)
+    await cluster.until("the CA is known", 300, lambda: cluster.state().the_cluster().ca.ends_s)
+    job = (await cluster.ask(requests.SetManagers(managers=("a",)))).job.id
+    await cluster.until(
+        "one manager", 300, lambda: cluster.state().jobs[job].state is not JobState.RUNNING
+    )
+    return cluster
+
+
+async def until_renewed(cluster: CertifiedCluster) -> None:
+    async def asks_for_a_backup() -> bool:
+        events = (await cluster.ask(requests.ListEvents(limit=1000))).events
+        return any(e.severity == "warning" and "cluster backup`" in e.message for e in events)
+
+    await cluster.until("the renewal has ended", 600, asks_for_a_backup)
+    assert FIRST_CA.key not in cluster.files["b"].keys
+    assert not await exposures(cluster)
+
+
+def test_removing_a_former_manager_replaces_the_ca() -> None:
+    async def main() -> None:
+        cluster = await with_one_manager()
+        await remove(cluster, "d")
+        await cluster.ask(requests.RemoveNode(node="c", dry_run=True))
+        assert not cluster.state().the_cluster().ca.wanted
+        (warning,) = (await cluster.ask(requests.RemoveNode(node="c"))).warnings
+        assert "`vastskyctl cluster backup`" in warning
+        await cluster.ask(requests.RenewCa())  # as the scripts of earlier releases do
+        with pytest.raises(BusyError):
+            await cluster.ask(requests.RenewCa())
+        await until_renewed(cluster)
+
+    runs.run(main(), 3000)
+
+
+def test_removing_a_manager_that_a_rebuild_has_missed_replaces_the_ca() -> None:
+    async def main() -> None:
+        cluster = await with_one_manager()
+        await lose_in_a_rebuild(cluster, "c")
+        await until_renewed(cluster)
+
+    runs.run(main(), 3000)
+
+
+def test_renewal_after_a_reinstallation_waits_for_the_tokens() -> None:
+    async def main() -> None:
+        cluster = await with_one_manager()
+        await cluster.ask(requests.CreateToken(roles=JOINING_ROLES))
+        await reinstall(cluster, "c")
+        await asyncio.sleep(120)
+        assert await exposures(cluster)
+        await cluster.ask(requests.RevokeTokens())
+        await until_renewed(cluster)
+        await cluster.ask(requests.RenewCa())
+        assert cluster.state().the_cluster().ca.wanted
+
+    runs.run(main(), 3000)
+
+
+@pytest.mark.parametrize("leave", [restrict, reinstall])
 def test_status_asks_for_a_new_ca_until_it_is_renewed(leave) -> None:
     async def main() -> None:
-        cluster = CertifiedCluster(0, SHAPE)
-        await cluster.until("the CA is known", 300, lambda: cluster.state().the_cluster().ca.ends_s)
-        job = (await cluster.ask(requests.SetManagers(managers=("a",)))).job.id
-        await cluster.until(
-            "one manager", 300, lambda: cluster.state().jobs[job].state is not JobState.RUNNING
-        )
+        cluster = await with_one_manager()
         await leave(cluster, "d")
         assert not await exposures(cluster)
         await leave(cluster, "c")

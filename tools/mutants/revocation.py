@@ -52,7 +52,7 @@ MUTANTS = (
         "replaced-manager-forgotten",
         "nothing asks for a new CA after a manager's reinstallation",
         "vastskyd/manager/commands/join.py",
-        ("note_departure(context, name)", "pass"),
+        ("note_departure(context, name)", "False"),
         "tests/sim/test_former_managers.py",
     ),
     mutant(

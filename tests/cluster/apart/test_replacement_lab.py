@@ -31,9 +31,14 @@ def site(lab_template: None, debs: tuple[Path, ...]) -> Iterator[Cluster]:
 
 
 def join(site: Cluster, guest: str, node: str) -> None:
-    token = site.hosts.ask(requests.Token, "cluster token").token
-    host = site[guest]
-    host.run(f"vastskyctl join {token} --node {node} {site.hosts.addresses(guest)}", 120)
+    host, options = site[guest], f"--node {node} {site.hosts.addresses(guest)}"
+
+    def has_joined() -> bool:
+        """The renewal of the CA that follows a manager's removal can revoke the token."""
+        token = site.hosts.ask(requests.Token, "cluster token").token
+        return not host.run(f"vastskyctl join {token} {options}", 120, check=False).exit
+
+    eventually(f"{node} has joined", has_joined, 300)
     enrol = f"vastskyctl disk enrol {host.disk_link(DISK)} --wipe"
     eventually(f"the disk of {node} is enrolled", partial(host.run, enrol, 90), 90)
 

@@ -12,7 +12,7 @@ from vastskyd.manager.rules.hosts.managers import (
 )
 from vastskyd.manager.rules.hosts.revocation import revoke_key
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.managers.former import note_departure
+from vastskyd.manager.state.managers.former import exposure_warnings, note_departure
 from vastskyd.manager.state.upgrade import minimum_level
 from vastskyd.model.api.requests import CreateToken, Token
 from vastskyd.model.cluster.events import Severity
@@ -100,8 +100,8 @@ def join(context: PlanningContext, issuer: Issuer, request: Join) -> Joined:
             raise ConflictError(f"{name} is one of the managers", hint=hint)
     node = add_node(context, name, roles, request.addresses, request.port, request.rack)
     replaces = before is not None and before.key != key
-    if before is None or replaces:
-        note_departure(context, name)
+    if (before is None or replaces) and note_departure(context, name):
+        context.warnings.extend(exposure_warnings(context))
     if before is not None and replaces:
         revoke_key(context.records, before)
     host = before.host if before is not None and not (replaces or request.host) else request.host

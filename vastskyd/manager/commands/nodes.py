@@ -2,7 +2,7 @@
 
 import msgspec
 
-from vastskyd.manager.rules.hosts.certificates import warn_of_tokens
+from vastskyd.manager.rules.hosts.certificates import renew_after_removal, warn_of_tokens
 from vastskyd.manager.rules.hosts.managers import (
     OTHER_MANAGERS_HINT,
     displace,
@@ -141,6 +141,8 @@ def remove_node(context: PlanningContext, request: RemoveNode) -> None:
             hint=f"{move}; or, to dissolve the cluster: {others}on {node.id} {leave_command()}",
         )
     remove(context, node)
-    note_departure(context, node.id)
+    if note_departure(context, node.id):
+        renew_after_removal(context)
+        context.warnings.extend(exposure_warnings(context))
     revoke_key(context.records, node)
     warn_of_tokens(context, node)

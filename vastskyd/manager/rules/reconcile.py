@@ -24,6 +24,7 @@ from vastskyd.manager.rules.attachment.states import follow_attachments
 from vastskyd.manager.rules.attachment.unreadable_sources import suspend_failed_rebuilds
 from vastskyd.manager.rules.attachment.uses import follow_shared_attach_jobs, follow_uses
 from vastskyd.manager.rules.creation import finish_creations, record_headers
+from vastskyd.manager.rules.hosts.certificates import renew_exposed_ca
 from vastskyd.manager.rules.hosts.disk_discovery import follow_candidates
 from vastskyd.manager.rules.hosts.disks import follow_disks, follow_extents, follow_moved_disks
 from vastskyd.manager.rules.hosts.joint_shutdown import follow_joint_shutdown
@@ -230,5 +231,5 @@ _RULES: _Table = {
         repair_detached,
     ),
     Phase.SCRUBS: (follow_scrubs, start_due_scrubs, find_overdue_scrubs),
-    Phase.JOBS: (finish_manager_changes, add_managers, watch_work),
+    Phase.JOBS: (finish_manager_changes, add_managers, renew_exposed_ca, watch_work),
 }

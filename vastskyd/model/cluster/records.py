@@ -138,6 +138,8 @@ class Cluster(SparseRecord):
     """The names and keys of the latest machines that were removed or replaced, oldest first."""
     standby_manager: NodeId = NodeId("")
     """The head that has a copy of the only manager's records, and can take over."""
+    renews_unasked: bool = False
+    """A manager's departure has started the running renewal of the CA, and no user has asked."""
 
     def needs_permission(self, transport: Transport) -> bool:
         return not transport.encrypts and self.encryption is Encryption.TLS

@@ -12,6 +12,7 @@ from vastskyd.manager.rules.hosts.revocation import (
 )
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.managers.former import note_departure, old_manager_caution
+from vastskyd.manager.state.upgrade import is_upgraded
 from vastskyd.model.ca_change import CaChange, CaStep
 from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.keys import SECRET_DIGITS
@@ -26,7 +27,8 @@ _EVENT_AGAIN_S: Final = 30 * DAY_S
 _CA_EVENTS: Final = {
     CaStep.MADE: "the cluster gets a new CA: it is being distributed to the hosts",
     CaStep.SIGNS: "the cluster's new CA signs: hosts get new certificates",
-    CaStep.NONE: "the old CA is no longer trusted; make a new backup of the manager's host",
+    CaStep.NONE: "the old CA is no longer trusted, so earlier cluster backups are outdated;"
+    " create a new one: `vastskyctl cluster backup`",
 }
 
 
@@ -63,16 +65,28 @@ def _note_ca(context: PlanningContext, now: CaChange, has_new_key: bool) -> None
         now = msgspec.structs.replace(now, since_s=cluster.ca.since_s)
     else:
         now = msgspec.structs.replace(now, since_s=context.wall_s)
-        context.event(Severity.INFO, "ca-changes", cluster.id, _CA_EVENTS[now.step])
+        severity = Severity.WARNING if now.step is CaStep.NONE else Severity.INFO
+        context.event(severity, "ca-changes", cluster.id, _CA_EVENTS[now.step])
         if now.step is CaStep.SIGNS:  # tokens from the first step name the old CA
             revoke_tokens(context)
     if now != cluster.ca:
-        context.records.update(cluster, ca=now)
+        is_running = now.wanted or now.step is not CaStep.NONE
+        context.records.update(
+            cluster, ca=now, renews_unasked=cluster.renews_unasked and is_running
+        )
 
 
-def renew_ca(context: PlanningContext) -> None:
-    """Requests a CA with a new key. `Certifier` creates it in its next pass."""
+def renew_ca(context: PlanningContext, *, unasked: bool = False) -> None:
+    """Requests a CA with a new key. `Certifier` creates it in its next pass. A script that asks
+    after removing a manager gets the renewal which that has started."""
     cluster = context.records.the_cluster()
+    if cluster.renews_unasked and not (unasked or cluster.departed_managers):
+        context.records.update(cluster, renews_unasked=False)
+        context.warnings.append(
+            "the renewal began when a manager left; if the new key may have leaked too, repeat the"
+            " command when it has ended"
+        )
+        return
     if cluster.ca.wanted or cluster.ca.step is not CaStep.NONE:
         waits = f", and waits for {', '.join(cluster.ca.waits_for)}" if cluster.ca.waits_for else ""
         raise BusyError(
@@ -82,10 +96,37 @@ def renew_ca(context: PlanningContext) -> None:
     wanted = msgspec.structs.replace(cluster.ca, wanted=True)
     # Whoever has the CA's key, from a manager or a backup, has the sealing key too.
     key = cluster.sealing_key and context.new_token(SECRET_DIGITS)
+    cluster = context.records.update(cluster, renews_unasked=unasked)
     context.records.update(
         cluster, ca=wanted, sealing_key=key, former_managers=(), departed_managers=()
     )
     revoke_tokens(context)
+
+
+def renew_after_removal(context: PlanningContext) -> None:
+    """Replaces the CA if a machine has left with its key. A running renewal is completed first."""
+    if _is_renewal_due(context):
+        renew_ca(context, unasked=True)
+        context.warnings.append(
+            "the CA is being replaced, because a former manager may still have its key. Join tokens"
+            " become invalid until `vastskyctl events` shows that the new CA signs; when the old"
+            " one is no longer trusted, run `vastskyctl cluster backup`"
+        )
+
+
+def renew_exposed_ca(context: PlanningContext) -> None:
+    """Starts the renewal that a removal could not, and the one after a manager's reinstallation. It
+    waits for offline hosts, and for the tokens with which further hosts may be about to join."""
+    if _is_renewal_due(context) and is_upgraded(context) and not _token_ends_s(context):
+        is_complete = all(context.node_status[each].online for each in context.records.nodes)
+        if is_complete and not context.records.the_cluster().new_managers:
+            renew_ca(context, unasked=True)
+
+
+def _is_renewal_due(context: PlanningContext) -> bool:
+    cluster = context.records.the_cluster()
+    is_running = cluster.ca.wanted or cluster.ca.step is not CaStep.NONE
+    return bool(cluster.departed_managers and cluster.ca.ends_s) and not is_running
 
 
 def revoke_tokens(context: PlanningContext) -> None:

@@ -27,8 +27,9 @@ def former_managers(
     return tuple(sorted(holders.difference(staying)))
 
 
-def note_departure(context: PlanningContext, node: NodeId) -> None:
-    """Records that the machine of this name has left the cluster, if it has held the key."""
+def note_departure(context: PlanningContext, node: NodeId) -> bool:
+    """Records that the machine of this name has left the cluster, if it has held the key. Returns
+    whether it has."""
     if node == context.records.the_cluster().standby_manager:
         end_pair(context, "that machine has left the cluster")
     elif node in context.records.the_pair().suspended:
@@ -38,7 +39,8 @@ def note_departure(context: PlanningContext, node: NodeId) -> None:
         former = tuple(each for each in cluster.former_managers if each != node)
         departed = tuple(dict.fromkeys((node, *cluster.departed_managers)))[:_DEPARTED_MAX]
         context.records.update(cluster, former_managers=former, departed_managers=departed)
-        context.warnings.extend(exposure_warnings(context))
+        return True
+    return False
 
 
 def outsiders(records: ClusterState) -> tuple[NodeId, ...]:
@@ -64,7 +66,7 @@ def exposure_warnings(context: PlanningContext) -> list[str]:
         return []
     remedy = "replace it: `vastskyctl cluster renew-ca`"
     if cluster.ca.wanted or cluster.ca.step is not CaStep.NONE:
-        remedy = "replace it again when the running renewal has ended"
+        remedy = "it must be replaced again when the running renewal has ended"
     elif missing:
         remedy = f"unless {', '.join(sorted(missing))} will return, {remedy}"
     who = f"former manager{'s' if len(names) > 1 else ''} {', '.join(sorted(names))}"
