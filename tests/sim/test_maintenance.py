@@ -208,7 +208,10 @@ async def test_wait_for_a_moved_volume_is_bounded(cluster: SimCluster) -> None:
     assert "v to start on h2" in (await current()).message
     await cluster.until("the job ends", 200, has_failed)
     assert "h2 is unreachable" in (await current()).message
-    assert "Not yet running on the new head: v" in (await cluster.do(maintain("h1"))).message
+    repeated = await cluster.job(await cluster.start_job(maintain("h1")))
+    assert (repeated.state, "not attached: v on h2" in repeated.message) == (JobState.FAILED, True)
+    forced = await cluster.do(requests.MaintainNode(node="h1", force=True))
+    assert "Not yet running on the new head: v" in forced.message
 
 
 async def is_attached_on(cluster: SimCluster, head: str) -> bool:

@@ -358,18 +358,22 @@ def lose_disk_of(cluster: SimCluster, store: str, lost: str) -> None:
 @pytest.mark.parametrize(("lost", "earlier_s"), [("host", 30), ("host", 1), ("disk", 30)])
 @pytest.mark.parametrize("command", [requests.MaintainNode, requests.ReplaceNode])
 @simulated(lambda: three_hosts(hosts=7))
-async def test_unavailable_volume_does_not_fail_a_maintenance(cluster, command, lost, earlier_s):
-    """Scripts for 0.8.0 rely on this result."""
+async def test_volume_that_does_not_arrive_fails_a_maintenance(cluster, command, lost, earlier_s):
     store, head, target = await attach_two_volumes(cluster)
     lose_disk_of(cluster, store, lost)
     await asyncio.sleep(earlier_s)
     job = await asyncio.wait_for(cluster.job(await cluster.start_job(command(node=head))), 150)
-    assert job.state is JobState.DONE
-    if command is requests.MaintainNode:
-        assert job.message.endswith("Not yet running on the new head: v")
+    assert job.state is JobState.FAILED
+    assert f"not attached: v on {target}" in job.message
     assert await cluster.checker.write(target, "w", 1)
     await asyncio.sleep(300)
     assert (await cluster.volume("v")).head == target
+    if command is requests.MaintainNode:
+        assert "--force" in (await ctl(cluster, f"node maintain {head} --require-idle")).output
+        await must(cluster, f"node maintain {head} --force")
+    else:
+        await must(cluster, "volume detach v")
+        await cluster.do(command(node=head))
 
 
 @pytest.mark.long

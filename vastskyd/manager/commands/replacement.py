@@ -10,7 +10,7 @@ from vastskyd.manager.commands.volumes import attach_volume, detach_volume
 from vastskyd.manager.rules.attachment.head_choice import successors, tiebreaker
 from vastskyd.manager.rules.hosts.certificates import warn_of_tokens
 from vastskyd.manager.rules.hosts.disk_retirement import check_sole_data, retire
-from vastskyd.manager.rules.hosts.maintenance import bytes_on, use_error
+from vastskyd.manager.rules.hosts.maintenance import arrival_error, bytes_on, use_error
 from vastskyd.manager.rules.hosts.managers import able_candidates, candidates, managers_of
 from vastskyd.manager.rules.hosts.nodes import fence_head
 from vastskyd.manager.rules.hosts.switch_off import attached_to, obstacles, stuck_data, used_on
@@ -125,7 +125,7 @@ def follow_replacement(context: PlanningContext, job: Job) -> None:
         if all(context.node_status[each].online for each in context.records.nodes):
             set_managers(context, requests.SetManagers(managers=(plan.manager,)), is_choice=False)
     elif (is_lost or status.current) and not any(obstacles(context, node, plan)):
-        if error := use_error(context, node, plan):
+        if error := use_error(context, node, plan) or arrival_error(context, node, plan):
             raise error
         for disk in context.records.disks_of(node.id):
             retire(context, disk)

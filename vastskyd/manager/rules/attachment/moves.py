@@ -306,8 +306,8 @@ def _report_failure(
     cause: VastskyError,
     head: NodeId | None,
 ) -> None:
-    """Fails the jobs that wait for this head. A maintenance waits for the next one, if any. Missing
-    legs fail a maintenance only if the volume has services."""
+    """Fails the jobs that wait for this head. A maintenance waits for the next one, if any. If a
+    volume without services lacks legs, it fails only at its end, because they may return."""
     message = f"volume {volume.name} does not run on {on.head}: {cause.message}"
     if head:
         message += f"; {head} is tried {'again' if head == volume.moved_from else 'next'}"

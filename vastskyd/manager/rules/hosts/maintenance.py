@@ -6,7 +6,7 @@ import msgspec
 from vastskyd.manager.rules.attachment.attach import begin_move
 from vastskyd.manager.rules.attachment.head_choice import next_standby
 from vastskyd.manager.rules.hosts.cluster_stop import follow_stop
-from vastskyd.manager.rules.hosts.move_queue import due_volumes
+from vastskyd.manager.rules.hosts.move_queue import due_volumes, moves_of
 from vastskyd.manager.rules.hosts.switch_off import (
     attached_to,
     has_returned_volumes,
@@ -26,7 +26,9 @@ from vastskyd.manager.state.absences import (
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import awaited_hosts, first_report_left_s
 from vastskyd.manager.state.groups.heads import led_followers
-from vastskyd.manager.state.space.shortage import join_names
+from vastskyd.manager.state.leg_status import is_attached
+from vastskyd.manager.state.lost_legs import lost_legs_hint
+from vastskyd.manager.state.space.shortage import join_names, list_names
 from vastskyd.manager.state.waits import joined
 from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job, JobKind
@@ -117,8 +119,36 @@ def _has_returned(context: PlanningContext, node: Node, plan: Maintenance) -> bo
 
 def _end_job(context: PlanningContext, node: Node, plan: Maintenance) -> None:
     for job in context.running_jobs(JobKind.MAINTAIN, subject=node.id):
-        if not plan.replacing and not any(obstacles(context, node, plan)):
+        if plan.replacing or any(obstacles(context, node, plan)):
+            continue
+        if error := arrival_error(context, node, plan):
+            context.fail_jobs(node.id, error, JobKind.MAINTAIN)
+        else:
             context.end_job(job, ready_message(context, node, plan))
+
+
+def arrival_error(context: PlanningContext, node: Node, plan: Maintenance) -> ConflictError | None:
+    """Returns an error if a volume has left the host, but its next head has not attached it."""
+    if plan.forced or plan.shutting_down:
+        return None
+    missing = [
+        (each, volume, move.target)
+        for volume, move in moves_of(context, node)
+        if move.source == node.id != move.target
+        for each in (volume, *led_followers(context.records, volume))
+        if not is_attached(each)
+    ]
+    if not missing:
+        return None
+    first, main, _ = missing[0]
+    cause = lost_legs_hint(context, first, first.attachment) if first.attachment else ""
+    repair = cause or f"`vastskyctl volume show {first.name}` says why"
+    detach = f"run `vastskyctl volume detach {main.name}` first"
+    names = list_names(f"{each.name} on {head}" for each, _, head in missing)
+    return ConflictError(
+        f"volumes have left {node.id}, but are not attached: {names}",
+        hint=f"{repair}. To proceed anyway, {detach if plan.replacing else 'add --force'}",
+    )
 
 
 def use_error(context: PlanningContext, node: Node, plan: Maintenance) -> BusyError | None:

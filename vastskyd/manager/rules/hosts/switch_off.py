@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator
 import msgspec
 
 from vastskyd.manager.rules.attachment.companions import moved_away
+from vastskyd.manager.rules.attachment.head_choice import can_take_over, takes_any_head
 from vastskyd.manager.rules.hosts.managers import managers_of
 from vastskyd.manager.rules.hosts.move_queue import awaited_moves, moves_of
 from vastskyd.manager.rules.legs.layout_changes import lacks_space_for_change
@@ -30,6 +31,7 @@ from vastskyd.manager.state.alignment import copy_obstacle
 from vastskyd.manager.state.caches import is_cached
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import awaited_hosts
+from vastskyd.manager.state.groups.heads import head_of
 from vastskyd.manager.state.kept_legs import last_copy_note
 from vastskyd.manager.state.leg_status import is_attached, leg_statuses, reachable
 from vastskyd.manager.state.lost_legs import lost_legs_hint
@@ -47,6 +49,7 @@ from vastskyd.model.cluster.records import (
     Leg,
     LegState,
     Node,
+    Role,
     Segment,
     Volume,
 )
@@ -389,8 +392,9 @@ def ready_message(context: PlanningContext, node: Node, plan: Maintenance) -> st
 
 def _consequences(context: PlanningContext, node: Node, plan: Maintenance) -> Iterator[str]:
     own = [volume for volume in attached_to(context, node) if volume.user_attachment()]
-    explained = [f"{each.name} ({why})" for each in own if (why := plan.stays.get(each.id))]
-    others = [each.name for each in own if not plan.stays.get(each.id)]
+    causes = {each.name: plan.stays.get(each.id) or _standby_note(context, each) for each in own}
+    explained = [f"{name} ({why})" for name, why in causes.items() if why]
+    others = [name for name, why in causes.items() if not why]
     others += [
         f"{volume.name} (through {volume.attachment.head})"
         for volume in used_on(context, node)
@@ -414,6 +418,22 @@ def _consequences(context: PlanningContext, node: Node, plan: Maintenance) -> It
     if plan.empty:
         yield from (f"Disk {note}" for note in _last_copies(context, node))
     yield from _effects_on_managers(context, node, lost)
+
+
+def _standby_note(context: PlanningContext, volume: Volume) -> str:
+    """Names the standby heads that cannot take the volume, whatever has happened to its move."""
+    nodes = context.records.nodes
+    listed = nodes if takes_any_head(context, volume) else filter(nodes.get, volume.standby)
+    unable: dict[str, list[NodeId]] = {}
+    for head in listed:
+        if head == head_of(volume) or Role.HEAD not in nodes[head].roles:
+            continue
+        if not context.node_status[head].online:
+            unable.setdefault("unreachable", []).append(head)
+        elif not can_take_over(context, volume, head):
+            state = "in maintenance" if nodes[head].maintenance else "not ready"
+            unable.setdefault(state, []).append(head)
+    return "; ".join(f"standby head {list_names(heads)} {state}" for state, heads in unable.items())
 
 
 def _effects_on_managers(context: PlanningContext, node: Node, lost: set[str]) -> Iterator[str]:
