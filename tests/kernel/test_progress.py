@@ -20,6 +20,15 @@ def test_only_unchanged_idle_devices_are_omitted(tmp_path, monkeypatch):
     assert statistics.progress([]) == statistics._open == {}
 
 
+def test_a_busy_device_counts_its_discards_as_completed(tmp_path, monkeypatch):
+    monkeypatch.setattr(sysfs, "BLOCK", tmp_path)
+    for name, in_flight in (("dm-0", 0), ("dm-1", 3)):
+        (tmp_path / name).mkdir()
+        (tmp_path / name / "stat").write_text(f"1 0 16 500 1 0 8 250 {in_flight} 700 750 5 0 8 9")
+    devices = ["/dev/dm-0", "/dev/dm-1", "/dev/dm-2"]
+    assert LinuxBlockStatistics(None).busy(devices) == {"/dev/dm-1": 7}
+
+
 @pytest.mark.long
 async def test_process_that_keeps_waking_gets_more_time(monkeypatch):
     monkeypatch.setattr(process_timeout, "_is_runnable", lambda _: False)

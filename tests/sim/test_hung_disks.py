@@ -9,6 +9,7 @@ from tests.sim.cluster import APART, POLICY, REBUILD_DELAY_S, SimCluster
 from tests.sim.fixtures.disks import says
 from tests.sim.parity import fill
 from tests.sim.shapes import converged, simulated
+from tests.sim.sharing import device_of
 from tests.tiers import long_except
 from vastskyd.manager.rules.legs.copy_budget import CopyBudget
 from vastskyd.model.api import requests
@@ -193,9 +194,27 @@ async def test_manual_failover_after_a_restart_beside_a_hung_disk(cluster: SimCl
     cluster.world.kill_daemon(own.node, 1)
     await asyncio.sleep(60)
     assert await says(cluster, "is missing")
+    await asyncio.sleep(15)
+    assert (await cluster.volume("v")).health == "stalled"
+    assert await says(cluster, "`vastskyctl volume failover v HEAD`")
     await cluster.do(requests.FailoverVolume(volume="v", head=other.node))
     assert await cluster.checker.write(other.node, "v", 1)
     await cluster.checker.read_all(other.node, "v")
+    assert (await cluster.volume("v")).health != "stalled"
+
+
+@pytest.mark.parametrize("hangs", long_except([True, False], True))
+@simulated(apart)
+async def test_io_that_waits_above_healthy_legs_is_reported(cluster: SimCluster, hangs) -> None:
+    await prepare(cluster, "h1")
+    io = device_of(cluster, "h1", "v").io
+    io.in_flight += 1
+    for _ in range(8):
+        await asyncio.sleep(15)
+        io.done += not hangs
+    assert (await cluster.volume("v")).health == ("stalled" if hangs else "redundant")
+    io.in_flight -= 1
+    await cluster.until("it is redundant", 15, cluster.redundant)
 
 
 @LONG

@@ -54,6 +54,7 @@ from vastskyd.head.unmapping import Unmapping
 from vastskyd.head.use_servers import UseExports
 from vastskyd.head.uses import Uses
 from vastskyd.head.volume_server import VolumeServer
+from vastskyd.head.waiting_io import WaitingIo
 from vastskyd.head.withheld import Withheld
 from vastskyd.model.api.requests import ListChanges
 from vastskyd.model.api.views import ChangeList, VolumeView
@@ -113,6 +114,7 @@ class HeadRole:
         self._observer = Observer(kernel, clock)
         self._monitor = LegMonitor(Timeouts(leg_timeout_s))
         self.pauses = Pauses()
+        self._waiting = WaitingIo(kernel.statistics)
         self._resyncs = ResyncCounters(kernel.dm)
         self._server = VolumeServer(kernel.volume_target, clock, dead_after_s, self._wake)
         self._throttle = CopyThrottle(kernel.dm)
@@ -269,6 +271,7 @@ class HeadRole:
             await self._examine(self._observer.desired_for(observed), observed, busy, revision)
             self._observed = observed
         changes.finish()
+        self._waiting.sample(self._clock.monotonic_s(), self._monitor.timeouts.pause_max_s)
         report = self._blocked.add_to(self._report())
         self._result = report, min([revision, *(act.revision for act in busy.values())])
         return self._result
@@ -332,6 +335,7 @@ class HeadRole:
         await self._throttle.adjust(desired, observed, self._clock.monotonic_s())
         await self._exports.adopt(desired, observed)
         self._resyncs.forget(desired, observed)
+        self._waiting.follow(observed)
         failures = self._watch_legs(desired, observed)
         self._follow_uses(desired, observed, busy)
         plans = self._plans(desired, observed, failures)
@@ -399,8 +403,9 @@ class HeadRole:
         return await self._exports.open(user, request)
 
     def _report(self) -> HeadReportedState:
+        statuses = map(self._waiting.amend, self._statuses.values())
         return HeadReportedState(
-            volumes=tuple(sorted(self._statuses.values(), key=attrgetter("id"))),
+            volumes=tuple(sorted(statuses, key=attrgetter("id"))),
             missing_packages=self._server.missing_packages,
             allowed_units=self._server.allowed.units,
             allowed_mount_points=self._server.allowed.mount_points,

@@ -54,6 +54,14 @@ class LinuxBlockStatistics:
                 self._idle[device] = b"" if counters.in_flight else text
         return found
 
+    def busy(self, devices: Collection[str]) -> Mapping[str, int]:
+        found = {}
+        for device in devices:
+            text = sysfs.attribute(sysfs.BLOCK / os.path.basename(device) / "stat")
+            if text and (counters := parse_stat(text)).in_flight:
+                found[device] = counters.reads + counters.writes + int(text.split()[_DISCARDS])
+        return found
+
     def _close(self, device: str) -> None:
         self._idle.pop(device, None)
         self._last.pop(device, None)

@@ -31,5 +31,9 @@ class BlockStatistics(Protocol):
         and is cheap if the devices are the same as in the last call. May omit a device that has
         been idle since then."""
 
+    def busy(self, devices: Collection[str]) -> Mapping[str, int]:
+        """Returns the completed requests of those whole devices that have requests in flight.
+        Never blocks, and does not affect `progress`."""
+
     async def wait_for_backlog(self, least_s: float) -> None:
         """Waits for `least_s`, or longer if it is certain that no request waits meanwhile."""

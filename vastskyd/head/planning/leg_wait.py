@@ -120,6 +120,15 @@ class Timeouts(NamedTuple):
         return 2 * self.leg_s + SEARCH_S
 
     @property
+    def pause_max_s(self) -> float:
+        """The longest permitted pause of a volume, in which two legs time out in turn.
+
+        >>> Timeouts(5).pause_max_s
+        60.0
+        """
+        return 2 * (max(_PARITY_FACTOR * self.leg_s, self.parity_s) + self.extension_s)
+
+    @property
     def slowdown(self) -> float:
         """The factor for the fixed limits around a leg. They suit all but the slowest hosts, where
         each repeated request would add to the load.

@@ -162,6 +162,8 @@ def _volume_health(context: PlanningContext, volume: Volume) -> tuple[Health, st
         why = f"it {action} volume {source.name}"
     elif worst is Health.DEGRADED and (advice := _blocked_attach(context, volume)):
         worst, why = Health.UNAVAILABLE, f"{why}; {advice}"
+    if worst not in CRITICAL and (blocked := _blocked_io(context, volume)):
+        worst, why = Health.STALLED, f"{blocked}; {why}" if why else blocked
     if worst not in CRITICAL and (move := _unfinished_move(context, volume)):
         worst, why = Health.UNAVAILABLE, f"{move}; {why}" if why else move
     repair = detached_repair.repair_note(context, volume)
@@ -226,6 +228,17 @@ def _own_disk_health(context: PlanningContext, volume: Volume) -> tuple[Health, 
             why += f"; unplug it, or run `vastskyctl volume failover {name} HEAD`"
         return Health.STALLED, why
     return Health.REDUNDANT, ""
+
+
+def _blocked_io(context: PlanningContext, volume: Volume) -> str:
+    """Describes I/O that waits although no leg is known to be the cause."""
+    on, status = volume.user_attachment(), volume_status(context, volume)
+    if on is None or status is None or not status.io_blocked:
+        return ""
+    why = f"its I/O on {on.head} makes no progress; check `journalctl -k` there"
+    if can_leave_head(context, volume):
+        why += f", or run `vastskyctl volume failover {name_to_move(context.records, volume)} HEAD`"
+    return why
 
 
 def _pool_health(context: PlanningContext, volume: Volume) -> tuple[Health, str]:

@@ -285,6 +285,7 @@ def is_in_full_use(volume: Volume, status: VolumeStatus | None) -> bool:
         or volume.attachment is None
         or status.epoch != volume.attachment.epoch
         or status.condition is not VolumeCondition.ACTIVE
+        or status.io_blocked
         or (volume.remount is not None and volume.remount.previous is not None)
         or (volume.serving is not None and _needs_attention(volume.serving, status.service))
     ):

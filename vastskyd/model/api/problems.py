@@ -78,7 +78,7 @@ class ProblemKind(StrEnum):
         "volume-stalled",
         Severity.ERROR,
         Remedy.BLOCKED,
-        "Writes to a volume are blocked.",
+        "Writes to a volume are blocked, or its I/O makes no progress.",
         phrases=("volume … is stalled",),
     )
     VOLUME_UNAVAILABLE = Row(

@@ -333,6 +333,8 @@ class VolumeStatus(SparseRecord):
     blocking: tuple[BlockingSector, ...] = ()
     cause: str = ""
     """A `VolumeCause`, if one applies. It is a string so that later releases can add values."""
+    io_blocked: bool = False
+    """Its device has requests in flight, and has completed none for the longest permitted pause."""
 
     def has_cause(self, cause: VolumeCause) -> bool:
         return self.cause == cause

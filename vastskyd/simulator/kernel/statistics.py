@@ -27,6 +27,9 @@ class FakeBlockStatistics:
         found = {each: self._kernel.find(each).io for each in filter(self._kernel.has, devices)}
         return {each: (io.done, io.in_flight) for each, io in found.items()}
 
+    def busy(self, devices: Collection[str]) -> Mapping[str, int]:
+        return {each: done for each, (done, waiting) in self.progress(devices).items() if waiting}
+
     async def wait_for_backlog(self, least_s: float) -> None:
         """Skips the polls that would find nothing, to save CPU time."""
         began_s = self._kernel.loop.time()
