@@ -102,3 +102,15 @@ async def test_independent_snapshots_are_no_instant_despite_a_wrong_clock(
     await must(cluster, "volume set wal --follow db")
     await detach(cluster)
     await refused(cluster, f"snapshot rollback db@{name} --yes", "no snapshot of the same instant")
+
+
+@simulated()
+async def test_a_follower_shows_the_schedule_before_its_first_backup(cluster: SimCluster) -> None:
+    await add_target(cluster)
+    for name in MEMBERS:
+        await join(cluster, name, "", thin=True)
+    await must(cluster, "backup schedule db --every 7d")
+    await must(cluster, "volume set wal --follow db")
+    (own,), (main,) = [(await cluster.volume(name)).backups for name in ("wal", "db")]
+    assert (own.target, own.every_s, own.last_backup) == (main.target, 7 * 86_400, "")
+    assert "no schedule" not in await must(cluster, "backup status wal")

@@ -25,6 +25,7 @@ from vastskyd.manager.features.backups.stores import mismatches
 from vastskyd.manager.features.backups.times import is_late, is_outdated, next_attempt_s, weekday_of
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.groups.combinations import main_name
+from vastskyd.manager.state.groups.members import main_of
 from vastskyd.manager.state.identities import owner_of
 from vastskyd.model.api.paging import page
 from vastskyd.model.api.problems import ProblemKind
@@ -139,7 +140,11 @@ def with_backups(context: PlanningContext, volume: Volume, view: VolumeView) -> 
 
 
 def backup_statuses(context: PlanningContext, volume: Volume) -> tuple[BackupStatus, ...]:
-    return tuple(_status(context, volume, plan) for plan in volume.backups)
+    """A follower has no plan for a target of its main volume's schedule until its first backup."""
+    main = main_of(context.records, volume)
+    scheduled = (each.target for each in main.backups if each.schedule) if main else ()
+    awaited = [BackupPlan(target=each) for each in scheduled if not plan_of(volume, each)]
+    return tuple(_status(context, volume, plan) for plan in (*volume.backups, *awaited))
 
 
 def _status(context: PlanningContext, volume: Volume, plan: BackupPlan) -> BackupStatus:
