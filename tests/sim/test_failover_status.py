@@ -41,7 +41,7 @@ def test_standby_head_is_away(examined_max: int, monkeypatch: pytest.MonkeyPatch
                 await asyncio.sleep(0.2)
         cluster.world.power_cut("spare")
         found = await has_problems(cluster, "node-unreachable", "manager-away", "failover-missing")
-        assert found["failover-missing"] == "no usable standby head for v"
+        assert found["failover-missing"].endswith("for v while a standby head is unreachable")
         cluster.power_on("spare")
         await has_problems(cluster)
         await cluster.do(maintain("spare"))

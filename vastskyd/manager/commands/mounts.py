@@ -8,6 +8,7 @@ from vastskyd.manager.commands.service_checks import (
     checked_address,
     checked_gateway,
 )
+from vastskyd.manager.commands.service_heads import ensure_failover
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.services import service_report, service_state
 from vastskyd.model.api.requests import ServeMount
@@ -41,6 +42,7 @@ def serve_mount(context: PlanningContext, request: ServeMount) -> None:
     message = f"volume {volume.name} is served at {serving.mount_point(volume.name)}"
     message += f" with {', '.join(serving.units)}" if serving.units else ""
     context.event(Severity.INFO, "volume-served", volume.id, message)
+    ensure_failover(context, volume)
 
 
 def _placement(serving: Serving | None) -> tuple[str, tuple[str, ...]]:
@@ -66,16 +68,6 @@ def _remount(context: PlanningContext, volume: Volume, serving: Serving) -> Remo
 
 def _owner(serving: Serving) -> str:
     return serving.mount.owner if serving.mount else ""
-
-
-def restrict_mkfs(context: PlanningContext, volume: Volume) -> None:
-    """Keeps a `mkfs` that waits for the next attach from overwriting data."""
-    serving = volume.serving
-    if serving is None or serving.kind is not ServiceKind.MOUNT or serving.mount is None:
-        return
-    if serving.mount.create and volume.epoch and not (volume.protected or volume.user_attachment()):
-        mount = msgspec.structs.replace(serving.mount, if_blank=True)
-        context.records.update(volume, serving=msgspec.structs.replace(serving, mount=mount))
 
 
 def check_kind(volume: Volume, kind: ServiceKind) -> None:

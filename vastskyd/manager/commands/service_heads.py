@@ -1,4 +1,5 @@
-"""Chooses the head and the standby heads of a share, or of an object store's volume.
+"""Chooses the head and the standby heads of a share or an object store's volume, and the
+standby heads of other services.
 
 The volume's list of standby heads begins with the share's own head. So the share can fail back, and
 the list alone says where to attach a new one.
@@ -7,13 +8,16 @@ the list alone says where to attach a new one.
 import ipaddress
 
 from vastskyd.manager.commands.nodes import HEAD_ROLE_HINT
-from vastskyd.manager.commands.settings import standby_heads
+from vastskyd.manager.commands.settings import set_standby, standby_heads
 from vastskyd.manager.commands.volumes import check_attachable
 from vastskyd.manager.rules.attachment.head_choice import by_load, can_take_over, tiebreaker
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.groups.heads import head_of, with_followers
+from vastskyd.manager.state.groups.members import main_of
 from vastskyd.manager.state.space.racks import spread
+from vastskyd.model.api.requests import SetStandby
 from vastskyd.model.cluster.records import Node, Role, Volume
-from vastskyd.model.errors import ConflictError, InvalidError
+from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
 
 _CHOSEN_STANDBYS = 2
@@ -31,14 +35,40 @@ def choose_heads(
     else:
         head = _best(context, volume, ranked, standby or ())
     check_attachable(context, head, volume)
-    if named and standby is not None and head.id in standby:
-        raise InvalidError(
-            f"{head.id} is both the head and a standby head", hint="name another standby head"
-        )
     if standby is None:
         others = tuple(each for each in volume.standby if each != head.id)
         standby = others or _spare(context, volume, ranked, head)
     return _joined(context, head.id, standby)
+
+
+def ensure_failover(context: PlanningContext, before: Volume) -> None:
+    """Chooses standby heads if the volume has none, and has just received its first address or
+    unit. If no other head is suitable, the list has only its own, so that `status` warns."""
+    served = context.records.volumes[before.id]
+    main = main_of(context.records, served) or served
+    is_decided = main.standby or any(each.setting == "standby" for each, _ in main.applied)
+    if is_decided or _is_service(before) or not _is_service(served):
+        return
+    ranked = _ranked(context, served)
+    if len(ranked) < 2:
+        return
+    head = context.records.nodes.get(head_of(main) or ranked[0].id, ranked[0])
+    cluster, group = context.records.the_cluster(), with_followers(context.records, main)
+    able = [
+        n for n in ranked if all(context.node_status[n.id].can_serve(v, cluster) for v in group)
+    ]
+    spare = _spare(context, served, able, head)
+    set_standby(context, SetStandby(volume=main.id, heads=_joined(context, head.id, spare)))
+    if not spare:
+        context.warnings.append(
+            f"volume {main.name} cannot fail over, because no other head can run its service;"
+            f" prepare one, and run `vastskyctl volume set {main.name} --standby {head.id}"
+            " --standby HEAD`"
+        )
+
+
+def _is_service(volume: Volume) -> bool:
+    return volume.serving is not None and bool(volume.serving.address or volume.serving.units)
 
 
 def with_head(

@@ -6,6 +6,7 @@ import msgspec
 
 from vastskyd.manager.commands.mounts import check_kind
 from vastskyd.manager.commands.service_checks import checked_address
+from vastskyd.manager.commands.service_heads import ensure_failover
 from vastskyd.manager.commands.uses import check_not_shared_and_served
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.requests import ServeVolume, StopServing
@@ -36,6 +37,7 @@ def serve_volume(context: PlanningContext, request: ServeVolume) -> ServedAt:
         names = ", ".join(serving.initiators)
         message = f"volume {volume.name} is served by iSCSI to {names}"
         context.event(Severity.INFO, "volume-served", volume.id, message)
+        ensure_failover(context, volume)
     return ServedAt(
         target=served_target(volume.id),
         portals=_portals(context, volume, serving),

@@ -7,7 +7,6 @@ import msgspec
 
 from vastskyd.manager.commands.caches import check_cache
 from vastskyd.manager.commands.keys import check_key
-from vastskyd.manager.commands.mounts import restrict_mkfs
 from vastskyd.manager.commands.nodes import HEAD_ROLE_HINT
 from vastskyd.manager.commands.placement import check_local_copy, check_volume_class
 from vastskyd.manager.commands.service_checks import check_service_head
@@ -23,6 +22,7 @@ from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.labels import changed_labels
 from vastskyd.model.cluster.records import Role, Volume
+from vastskyd.model.cluster.serving import ServiceKind
 from vastskyd.model.cluster.volume_settings import values_of
 from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.ids import ANY_HEAD, NodeId, volume_name
@@ -100,9 +100,19 @@ def set_shared(context: PlanningContext, request: requests.SetShared) -> None:
 
 def set_protected(context: PlanningContext, request: requests.SetProtected) -> None:
     if request.protected:
-        restrict_mkfs(context, context.records.volume(request.volume))
+        _restrict_mkfs(context, context.records.volume(request.volume))
     what = " is protected" if request.protected else " is no longer protected"
     _set(context, request.volume, "protection-set", what, protected=request.protected)
+
+
+def _restrict_mkfs(context: PlanningContext, volume: Volume) -> None:
+    """Keeps a `mkfs` that waits for the next attach from overwriting data."""
+    serving = volume.serving
+    if serving is None or serving.kind is not ServiceKind.MOUNT or serving.mount is None:
+        return
+    if serving.mount.create and volume.epoch and not (volume.protected or volume.user_attachment()):
+        mount = msgspec.structs.replace(serving.mount, if_blank=True)
+        context.records.update(volume, serving=msgspec.structs.replace(serving, mount=mount))
 
 
 def set_local_copy(context: PlanningContext, request: requests.SetLocalCopy) -> None:

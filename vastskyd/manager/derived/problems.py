@@ -15,6 +15,7 @@ from vastskyd.manager.derived.health import (
     smart_warnings,
 )
 from vastskyd.manager.derived.protection import (
+    StandbyLack,
     clock_skew,
     failed_manager_change,
     indispensable_for,
@@ -208,16 +209,25 @@ def _of_stop(context: PlanningContext) -> Iterator[Problem]:
         yield Problem.of(ProblemKind.START_INCOMPLETE, message, hint)
 
 
+def _of_failover(context: PlanningContext) -> Iterator[Problem]:
+    """An unreachable standby head has its own problem and hint, and usually returns."""
+    exposed = sorted((volume.name, lack) for volume, lack in without_failover(context))
+    names = {lack: [name for name, own in exposed if own is lack] for lack in StandbyLack}
+    unset, waiting = names[StandbyLack.SETUP], names[StandbyLack.OUTAGE]
+    if unset or waiting:
+        parts = [join_names(unset)] if unset else []
+        parts += [f"{join_names(waiting)} while a standby head is unreachable"] if waiting else []
+        message = f"no usable standby head for {', nor for '.join(parts)}"
+        yield Problem.of(ProblemKind.FAILOVER_MISSING, message, STANDBY_HINT if unset else "")
+    if paused := names[StandbyLack.MAINTENANCE]:
+        message = f"no failover for {join_names(paused)} while a standby head is in maintenance"
+        yield Problem.of(ProblemKind.FAILOVER_PAUSED, message)
+
+
 def _of_protection(context: PlanningContext, spaces: Spaces) -> Iterator[Problem]:
     """Yields one problem for all affected volumes or hosts, since they may be many."""
     yield from _of_stop(context)
-    exposed = list(without_failover(context))
-    if names := sorted(volume.name for volume, is_planned in exposed if not is_planned):
-        message = f"no usable standby head for {join_names(names)}"
-        yield Problem.of(ProblemKind.FAILOVER_MISSING, message, STANDBY_HINT)
-    if names := sorted(volume.name for volume, is_planned in exposed if is_planned):
-        message = f"no failover for {join_names(names)} while a standby head is in maintenance"
-        yield Problem.of(ProblemKind.FAILOVER_PAUSED, message)
+    yield from _of_failover(context)
     yield from _of_standby_heads(context)
     if names := sorted(context.records.volumes[each].name for each in in_too_few_racks(context)):
         hint = "separate them: `vastskyctl cluster rebalance`"

@@ -1,6 +1,7 @@
 """Finds what would make the next failure worse, although all volumes are healthy."""
 
 from collections.abc import Iterator, Sequence
+from enum import Enum, auto
 from itertools import islice
 
 from vastskyd.manager.rules.attachment.head_choice import has_standby, takes_any_head
@@ -31,10 +32,17 @@ from vastskyd.model.times import format_duration
 _EXAMINED_MAX = 1000
 
 
-def without_failover(context: PlanningContext) -> Iterator[tuple[Volume, bool]]:
-    """Yields the attached volumes that should fail over but could not, and whether one of their
-    standby heads is only in maintenance. Of very many volumes, those with an online standby head
-    are not examined."""
+class StandbyLack(Enum):
+    """Why a volume could not fail over. The first cause that any standby head has applies."""
+
+    MAINTENANCE = auto()
+    OUTAGE = auto()
+    SETUP = auto()
+
+
+def without_failover(context: PlanningContext) -> Iterator[tuple[Volume, StandbyLack]]:
+    """Yields the attached volumes that should fail over but could not. Of very many volumes, those
+    with an online standby head are not examined."""
     nodes, indexes = context.records.nodes, context.records.indexes
     wanted = set(indexes.lost_standby).union(*indexes.standby_for.values())
     has_many = len(wanted) > _EXAMINED_MAX
@@ -49,7 +57,14 @@ def without_failover(context: PlanningContext) -> Iterator[tuple[Volume, bool]]:
         standby = (*heads, ANY_HEAD) if takes_any_head(context, volume) else volume.standby
         others = [nodes.get(head) for head in standby if head != on.head]
         if others or volume.lost_standby or not lists_own_head(volume):
-            yield volume, any(each and each.maintenance for each in others)
+            yield volume, _standby_lack(context, [each for each in others if each])
+
+
+def _standby_lack(context: PlanningContext, heads: Sequence[Node]) -> StandbyLack:
+    if any(each.maintenance for each in heads):
+        return StandbyLack.MAINTENANCE
+    is_away = any(not context.node_status[each.id].online for each in heads)
+    return StandbyLack.OUTAGE if is_away else StandbyLack.SETUP
 
 
 def indispensable_for(context: PlanningContext, node: Node) -> list[str]:

@@ -67,6 +67,9 @@ def serve(
     With --mount, the head instead mounts the volume at /srv/vastsky/NAME or --mount-point, adds
     the address, and starts the units. All of these follow the volume to its next head.
 
+    A volume without standby heads gets up to two with its first address or unit. `volume set
+    --no-standby` removes them.
+
     \b
     Examples:
       vastskyctl volume serve data --initiator iqn.1991-05.com.microsoft:win1
@@ -234,6 +237,8 @@ def _outcome(view: views.VolumeView, service: views.ServiceView) -> str:
     where = f"at {service.mount_point}"
     where += f", with {', '.join(service.units)}" if service.units else ""
     where += f", address {service.address}" if service.address else ""
+    if others := [each for each in view.standby if each != view.head]:
+        where += f"; standby heads: {', '.join(others)}"
     if service.state is ServiceState.SERVING:
         return f"volume {view.name} is served on {view.head} {where}"
     if service.state is ServiceState.STOPPED:
