@@ -10,6 +10,7 @@ from tests.sim.fixtures.managers import have
 from tests.sim.fixtures.reversions import DETECTED_S, NEW, OLD, Machines, machines
 from vastskyd.model.ondisk.disk_metadata_slots import choose
 from vastskyd.simulator.kernel.array_members import LegSuper
+from vastskyd.simulator.kernel.disks import FakeMedia
 from vastskyd.storage import enrolled_disks
 from vastskyd.storage.disk_ages import ADVANCE_S, DiskAges
 
@@ -223,25 +224,98 @@ async def test_copy_of_a_lost_disk_can_be_used(site: Machines) -> None:
     assert await site.get() == {OLD}
 
 
-@long
-@machines(2)
-async def test_original_is_reported_after_a_rebuild_has_taken_its_copy(site: Machines) -> None:
+async def leave_only_the_copy(site: Machines, options: str) -> tuple[DiskImage, FakeMedia]:
+    """Loses the database while n2 lacks its disk, of which there is an older image."""
     await have(site, "n1")
     await site.ctl("volume create first 8M --copies 1")
-    await site.fill("--copies 1", "n1")
-    clone = await site.join_clone(DiskImage(site, "n2"))
+    await site.fill(options, "n1")
+    image = DiskImage(site, "n2")
     await site.overwrite()
     await site.ctl("volume detach v")
-    original = site.world.hosts["n2"].pull("n2-0")
+    return image, site.world.hosts["n2"].pull("n2-0")
+
+
+async def lose_records(site: Machines, options: str = "") -> str:
     site.records.lose()
     await site.revert(["n1"])
-    await site.ctl("cluster recover", "n1")
+    return await site.ctl(f"cluster recover {options}", "n1")
+
+
+@pytest.mark.parametrize("is_forced", [False, pytest.param(True, marks=long)])
+@machines(2)
+async def test_rebuild_does_not_trust_a_copy_in_another_host(
+    site: Machines, is_forced: bool
+) -> None:
+    image, original = await leave_only_the_copy(site, "--copies 1")
+    clone = await site.join_clone(image)
+    assert "was last used in n2" in await lose_records(site)
+    assert "may be an older copy" in (await site.run("n1", "volume attach v n1")).output
+    assert not await site.get()
     site.world.hosts["n2"].insert(original)
     await site.shows(f"n2: .* may be the original of {clone}:")
+    if is_forced:
+        await site.ctl("volume attach v n1 --force")
+        await site.put(3)
+        await site.revert([clone], off_s=90)
+        await site.shows(f"n2: .* may be the original of {clone}:")
+        assert (site.holders(), await site.get()) == ([clone], {3})
+        return
     site.world.hosts[clone].pull(f"{clone}-0")
+    await site.force("n1")
     await site.heals()
-    await site.ctl("volume attach v n1")
     assert await site.get() == {NEW}
+
+
+@pytest.mark.parametrize("joins_later", [pytest.param(False, marks=long), True])
+@machines(2)
+async def test_other_replica_prevails_over_a_copy(site: Machines, joins_later: bool) -> None:
+    image, _ = await leave_only_the_copy(site, "--copies 2")
+    if joins_later:
+        await lose_records(site, "--allow-missing")
+    clone = await site.join_clone(image)
+    if not joins_later:
+        await lose_records(site)
+    await site.shows(f"{clone}:.* may be an older copy")
+    await site.ctl("volume attach v n1 --force")
+    assert await site.get() == {NEW}
+    await site.heals()
+    assert await site.get() == {NEW}
+
+
+@long
+@machines(2)
+async def test_moved_disk_costs_a_rebuild_only_a_confirmation(site: Machines) -> None:
+    _, disk = await leave_only_the_copy(site, "--copies 1")
+    token = (await site.ctl("cluster token")).split()[-1]
+    spare = site.add_spare("n1")
+    await site.ctl(f"join {token}", spare)
+    site.records.lose()
+    await site.revert(["n1"])
+    site.world.move_disk(disk, spare)
+    await asyncio.sleep(15)
+    await site.ctl("cluster recover", "n1")
+    await site.ctl("volume attach v n1 --force")
+    await site.heals()
+    assert await site.get() == {NEW}
+
+
+@machines(2)
+async def test_disks_that_have_all_moved_are_trusted(site: Machines) -> None:
+    await have(site, "n1")
+    await site.ctl("volume create single 8M --copies 1")
+    await site.fill("--copies 2", "n1")
+    await site.ctl("volume detach v")
+    site.records.lose()
+    await site.revert(["n1"])
+    disks = {host: site.world.hosts[host].pull(f"{host}-0") for host in ("n1", "n2")}
+    site.world.move_disk(disks["n1"], "n2")
+    site.world.move_disk(disks["n2"], "n1")
+    await site.revert(["n1", "n2"])
+    assert "was last used" not in await site.ctl("cluster recover", "n1")
+    await site.ctl("volume attach v n1")
+    await site.heals()
+    assert await site.get() == {OLD}
+    assert_no_alarm(site)
 
 
 # --- false alarms and cost ------------------------------------------------------------------------

@@ -119,4 +119,11 @@ MUTANTS = (
         ("context.unrecorded_generations.get(disk.id, 0)", "0"),
         f"{_DISKS}::test_manager_that_cannot_record_generations_still_sends_them[True]",
     ),
+    mutant(
+        "age-rebuild-trusts-a-moved-disk",
+        "a rebuild serves the old data of a copy",
+        "vastskyd/manager/rebuild/hosts.py",
+        ("if disk in self._doubted:", "if False:"),
+        f"{_DISKS}::test_rebuild_does_not_trust_a_copy_in_another_host[False]",
+    ),
 )

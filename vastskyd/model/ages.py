@@ -85,6 +85,16 @@ def reversions(generation: int) -> int:
     return generation_of(generation)
 
 
+def outdating(generation: int) -> int:
+    """Returns a generation beside which a disk with this one counts as reverted."""
+    return after_reversion(generation) - 1
+
+
+def is_doubted(generation: int, doubted: int) -> bool:
+    """Returns whether a disk's latest reversion is only the doubt of a rebuild."""
+    return doubted > 0 and reversions(generation) <= reversions(doubted) + 1
+
+
 def after_reversion(known: int) -> int:
     """Returns a generation above that of every other image of the disk."""
     return revision_after_rebuild(known)

@@ -6,11 +6,13 @@ import msgspec
 
 from vastskyd.manager.rebuild.ages import known_generations
 from vastskyd.manager.rebuild.inventory_index import InventoryIndex
+from vastskyd.manager.rebuild.moved_disks import possible_copies
 from vastskyd.manager.rules.attachment.forced_attaches import note_examined
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
-from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.extension import Extension
 from vastskyd.manager.state.managers.former import former_managers
+from vastskyd.model.ages import outdating
 from vastskyd.model.cluster.disks import Disk, DiskState, ExtentState
 from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.cluster.manager_records import Access, Generation
@@ -29,9 +31,10 @@ class RebuildInput(msgspec.Struct, frozen=True):
     """The input of a rebuild: the cluster's identity and the hosts' inventories.
 
     `before` holds the old records that can be read; they supply only the values that no disk
-    stores. If they `are_recent`, unlike a backup's, they also name what is missing. `access` is up
-    to date. `managers` lists the managers if several remain. Another history has newer settings
-    of the `overtaken` volumes, whatever the revisions say.
+    stores. If they `are_recent`, unlike a backup's, they also name what is missing. They
+    `are_live` if a running manager has them. `access` is up to date. `managers` lists the managers
+    if several remain. Another history has newer settings of the `overtaken` volumes, whatever the
+    revisions say.
     """
 
     cluster: ClusterId
@@ -45,6 +48,7 @@ class RebuildInput(msgspec.Struct, frozen=True):
     access: Access | None = None
     extensions: tuple[Extension[PlanningContext], ...] = ()
     are_recent: bool = False
+    are_live: bool = False
     managers: tuple[NodeId, ...] = ()
     overtaken: frozenset[VolumeId] = frozenset()
 
@@ -67,18 +71,35 @@ class HostRecords:
         self._inventories = inventories
         self._transaction = transaction
         self._generations = known_generations(source.before, source.hosts)
+        self._doubted = {
+            disk: former
+            for disk, former in sorted(possible_copies(inventories).items())
+            if not self._is_age_known(disk)
+        }
+
+    def _is_age_known(self, disk: DiskId) -> bool:
+        """Returns whether the old records would show that a copy of the disk is older."""
+        source, known = self._source, self._source.before.disks.get(disk)
+        if known is None or known.age_unknown or not known.generation:
+            return False
+        return source.are_recent or source.are_live
 
     def put(self) -> list[str]:
-        """Adds all that was reported. Returns notes about disks that could not be read."""
+        """Adds all that was reported. Returns notes about unreadable and doubted disks."""
         self._put_cluster()
         self._put_nodes()
         self._put_disks()
         if self._source.are_recent:
             self._put_absent_nodes()
-        return [
+        unreadable = [
             f"{name}: {what}"
             for name, host in sorted(self._source.hosts.items())
             for what in host.inventory.unreadable
+        ]
+        return unreadable + [
+            f"{disk_name(self._transaction.disks[disk])} was last used in {former}, and may be an"
+            " older copy of that disk. Its volumes need their other replicas, or a forced attach"
+            for disk, former in self._doubted.items()
         ]
 
     def _put_cluster(self) -> None:
@@ -191,6 +212,11 @@ class HostRecords:
             inventory, stamp = located.inventory, located.description.stamp
             before = self._source.before.disks.get(disk)
             former_class = "" if before is None else before.disk_class
+            generation = self._generations.get(disk, 0)
+            doubted = 0 if before is None else before.doubted_generation
+            if disk in self._doubted:
+                doubted = inventory.generation
+                generation = max(generation, outdating(doubted))
             self._transaction.put(
                 Disk(
                     id=disk,
@@ -206,7 +232,8 @@ class HostRecords:
                     smart_ignored=before is not None and before.smart_ignored,
                     disk_class=located.description.disk_class or former_class,
                     history=located.description.history,
-                    generation=self._generations.get(disk, 0),
+                    generation=generation,
+                    doubted_generation=doubted,
                     stamp=stamp.number if stamp else 0,
                 )
             )
@@ -251,6 +278,7 @@ class HostRecords:
             state=DiskState.UNSEEN,
             reason=NOT_SEEN,
             generation=self._generations.get(disk_id, 0),
+            age_unknown=not self._is_age_known(disk_id),
             history=0 if known is None else self._transaction.the_cluster().history.number,
             obsolete=tuple(each.id for each in extents if each.state is ExtentState.RELEASED),
         )

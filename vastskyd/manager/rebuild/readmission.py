@@ -175,6 +175,7 @@ class _Readmission:
             now_s=self._context.wall_s,
             new_token=self._context.new_token,
             before=self._records,
+            are_live=True,
             access=access_of(self._records),
             extensions=self._context.extensions,
         )

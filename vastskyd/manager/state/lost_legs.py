@@ -21,6 +21,7 @@ from vastskyd.manager.state.managers.pair import awaits_readmission
 from vastskyd.manager.state.node_status import volume_error
 from vastskyd.manager.state.older_legs import force_command, last_resort_legs, older_legs_step
 from vastskyd.manager.state.space.shortage import join_names
+from vastskyd.model.ages import is_doubted
 from vastskyd.model.clone_sources import source_volume
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState
 from vastskyd.model.cluster.parity import is_journal
@@ -79,6 +80,11 @@ def reverted_disks_advice(context: PlanningContext, volume: Volume) -> str:
         else:
             force = force_command(context, volume)
             step = f"use its other legs, and accept the possible loss of the last writes: {force}"
+        if is_doubted(disk.generation, disk.doubted_generation):
+            return (
+                f"{disk_name(disk)} may be an older copy of a disk. Connect the original instead;"
+                f" if there is none, {step}"
+            )
         return (
             f"{disk_name(disk)} was reverted to older contents. Bring any other leg online; if"
             f" there is none, {step}"

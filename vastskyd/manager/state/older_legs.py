@@ -11,7 +11,7 @@ from typing import NamedTuple
 from vastskyd.manager.state.absences import is_expected_back
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.leg_status import extent_status, is_outdated, reachable, volume_status
-from vastskyd.model.ages import reversions
+from vastskyd.model.ages import is_doubted, reversions
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState, Extent
 from vastskyd.model.cluster.records import Leg, LegState, Segment, Volume
 from vastskyd.model.ids import ExtentId
@@ -158,7 +158,9 @@ def describe_older_legs(volume: Volume, legs: list[OlderLeg]) -> str:
     """Returns a noun phrase that names the oldest of the legs, and what it lacks."""
     oldest = min(legs, key=attrgetter("since_s"))
     lack = "is of unknown age"
-    if oldest.is_reverted:
+    if oldest.is_reverted and is_doubted(oldest.disk.generation, oldest.disk.doubted_generation):
+        lack = "lacks the latest writes if that disk is a copy"
+    elif oldest.is_reverted:
         lack = "lacks the writes since the time to which that disk was reverted"
     elif oldest.since_s:
         lack = f"lacks any writes since about {shown_time(oldest.since_s)}"

@@ -83,6 +83,10 @@ class Disk(SparseRecord):
     """The highest generation that another host has reported while this one had the disk."""
     stamp: int = 0
     """The stamp that a rebuild has found on it, which may be from another history."""
+    age_unknown: bool = False
+    """While it is unseen: no recent records have supplied its `generation`."""
+    doubted_generation: int = 0
+    """Its generation when a rebuild found it in another host, and took it for a possible copy."""
 
 
 class ExtentState(StrEnum):

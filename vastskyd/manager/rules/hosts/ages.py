@@ -90,10 +90,10 @@ def record_generations(context: PlanningContext, disks: Iterable[Disk]) -> None:
             context.records.update(disk, generation=generation, clean=())
             for extent in context.records.extents_on(disk.id):
                 context.records.update(extent, left_s=0.0, left_revision=0, left_pool=None)
-            message = (
-                f"{disk_name(disk)} has returned with older contents, as from a snapshot;"
-                " its legs are outdated"
-            )
+            cause = "has returned with older contents, as from a snapshot"
+            if ages.is_doubted(generation, disk.doubted_generation):
+                cause = "was last used in another host, and may be an older copy"
+            message = f"{disk_name(disk)} {cause}; its legs are outdated"
             context.event(Severity.ERROR, "disk-reverted", disk.id, message)
         elif generation > disk.generation:
             context.records.update(disk, generation=generation)
@@ -122,7 +122,12 @@ def is_copy(context: PlanningContext, disk: Disk, other: DiskStatus) -> bool:
     """Returns whether another host's device is older than the disk."""
     known, has_lost_slot = _known_generation(context, disk), other.has_lost_slot
     is_older = ages.is_older(other.generation, known, has_lost_slot=has_lost_slot)
-    return other.generation > 0 and is_older
+    return other.generation > 0 and is_older and not may_be_original(disk, other)
+
+
+def may_be_original(disk: Disk, other: DiskStatus) -> bool:
+    """Returns whether the device is older than the disk only because a rebuild has doubted that."""
+    return 0 < disk.doubted_generation <= other.generation < disk.generation
 
 
 def outdate_copy(context: PlanningContext, disk: Disk, other: DiskStatus) -> None:
@@ -148,13 +153,19 @@ def copies_on(context: PlanningContext, node: NodeId) -> Iterator[tuple[Disk, Di
         disk = context.records.disks.get(status.id)
         if disk is None or disk.node == node or disk.state is DiskState.ENROLLING:
             continue
-        differs = is_copy(context, disk, status) or _is_ahead(context, disk, status)
+        is_later = may_be_original(disk, status) or _is_ahead(context, disk, status)
+        differs = is_later or is_copy(context, disk, status)
         if status.condition is DiskCondition.PRESENT and differs:
             yield disk, status
 
 
 def describe_copy(context: PlanningContext, disk: Disk, other: DiskStatus) -> tuple[str, str]:
     """Returns the message and the hint for a result of `copies_on`."""
+    if may_be_original(disk, other):
+        return (
+            f"{other.path} may be the original of {disk_name(disk)}",
+            "detach their volumes, and disconnect the disk that is the copy",
+        )
     if not is_copy(context, disk, other):
         return (
             f"{other.path} has later changes, and may be the original of {disk_name(disk)}",

@@ -2,7 +2,7 @@
 
 import msgspec
 
-from vastskyd.manager.rules.hosts.ages import follow_age, is_copy, outdate_copy
+from vastskyd.manager.rules.hosts.ages import follow_age, is_copy, may_be_original, outdate_copy
 from vastskyd.manager.rules.hosts.disk_discovery import MATCHES, forget_retired, refused_automatic
 from vastskyd.manager.rules.hosts.disk_health import follow_report, follow_smart
 from vastskyd.manager.state.caches import volume_obstacle
@@ -191,6 +191,8 @@ def follow_moved_disks(context: PlanningContext) -> None:
                 or not (disk.state in SERVING or _may_return(context, disk))
                 or status.condition is not DiskCondition.PRESENT
                 or is_copy(context, disk, status)
+                # A forced attach may have written to the other one, whose host may only reboot.
+                or (may_be_original(disk, status) and not context.node_status[disk.node].online)
             ):
                 continue
             if not _has_left_host(context, disk):
@@ -198,7 +200,11 @@ def follow_moved_disks(context: PlanningContext) -> None:
                 continue
             before = disk_name(disk)
             moved = context.records.update(
-                _with_path(disk, status), node=node, state=DiskState.ONLINE, reason=""
+                _with_path(disk, status),
+                node=node,
+                state=DiskState.ONLINE,
+                reason="",
+                doubted_generation=0,
             )
             message = f"disk {before} was moved: it is {disk_name(moved)} now"
             context.event(Severity.INFO, "disk-moved", disk.id, message)
