@@ -6,6 +6,7 @@ import { h } from "./dom.js";
 import { format, repeatOption, splitList } from "./format.js";
 import { send } from "./jobs.js";
 import { remarksView } from "./remarks.js";
+import { whileServed } from "./service_card.js";
 import { refresh } from "./store.js";
 import { volumeRequest } from "./volume_dialogs.js";
 
@@ -27,6 +28,7 @@ export function configure(volume) {
         title: format(_("iSCSI export of volume $0"), volume.name),
         button: isExported ? _("Save and show credentials") : _("Export"),
         values: before,
+        current: whileServed(volume),
         intro: () => h("p", null,
             _("The host that the volume is attached to runs the iSCSI target. Initiators log in with CHAP.")),
         fields: () => [

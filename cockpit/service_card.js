@@ -1,6 +1,8 @@
 // The card and dialogs for a volume that its host mounts: for services, a share or an object store.
 
+import * as api from "./api.js";
 import { badge, banner, button, card, message, properties, time } from "./components.js";
+import { ApiError } from "./dbus.js";
 import { openDialog, withErrorReport } from "./dialog.js";
 import { h } from "./dom.js";
 import { format, number, repeatOption, splitList } from "./format.js";
@@ -60,6 +62,13 @@ export function serviceCard(volume) {
             [_("Last change undone"), service.undone && message(service.undone)]));
 }
 
+/** Returns the `current` function of a form that sends only its edited fields, from which a removed
+ * service would be created again without its other settings. */
+export const whileServed = volume => async () => {
+    if (volume.service && !(await api.volume(volume.id)).service)
+        throw new ApiError("Conflict", format(_("Volume $0 is no longer served."), volume.name), _("Close this dialog, and set it up again."));
+};
+
 const MOUNT_OPTIONS = ["noatime", "nodiratime", "lazytime", "noexec", "usrquota", "grpquota", "prjquota"];
 
 function configure(volume) {
@@ -81,6 +90,7 @@ function configure(volume) {
         title: format(_("Mounted services of volume $0"), volume.name),
         button: _("Save"),
         values: { units: units.join(" "), address, host_network, mount_point, mount_options, owner, mkfs: false },
+        current: whileServed(volume),
         intro: () => h("p", null, _("The host that the volume is attached to mounts it, and then starts the services.")),
         fields: () => [
             !volume.follows && {

@@ -228,6 +228,20 @@ def test_forms_keep_the_changes_of_others(host: SimulatedHost, show: Show) -> No
     assert (lun.initiators, lun.served_address) == ((f"{IQN}2",), "192.0.2.21/24")
 
 
+def test_a_form_does_not_bring_back_a_part_of_a_removed_service(
+    host: SimulatedHost, show: Show
+) -> None:
+    host.do(create("db"))
+    ask(host, requests.ServeMount(volume="db", address="192.0.2.10/24", units=("a.service",)))
+    page = show(host).go("volumes/db")
+    page.click("Settings")
+    page.field("noatime").click()
+    ask(host, requests.StopServing(volume="db"))
+    page.click("Save", css="dialog button")
+    page.find("dialog [role=alert]", "Volume db is no longer served.")
+    assert volume(host, "db").service is None
+
+
 def test_whole_records_keep_the_changes_of_others(host: SimulatedHost, show: Show) -> None:
     policy = VolumePolicy(name="all", labels=("a",))
     ask(host, requests.CreatePolicy(policy=policy))
