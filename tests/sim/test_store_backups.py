@@ -1,6 +1,8 @@
 """The backups of an object store's volumes stay usable together."""
 
 import asyncio
+from functools import partial
+from unittest import mock
 
 import pytest
 from msgspec.structs import replace
@@ -9,6 +11,7 @@ from tests.sim.backups import add_target, problems
 from tests.sim.cluster import SimCluster
 from tests.sim.stores import new_store, simulated
 from vastskyd.model.api import requests
+from vastskyd.model.cluster.objects.services import GatewayReport
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.units import GIB
 from vastskyd.simulator.backup_targets import FakeTarget
@@ -129,6 +132,16 @@ async def test_adoption_of_backups_that_do_not_match_needs_force(
     answer = await cluster.ask(replace(request, force=not matches))
     assert any("may lack their files" in each for each in answer.warnings) != matches
     assert cluster.state_of("r-index").store.name == "r"
+
+
+@simulated()
+async def test_files_that_a_set_lacks_are_shown(cluster: SimCluster) -> None:
+    await scheduled_store(cluster)
+    lacking = partial(GatewayReport, missing_files=3)
+    with mock.patch("vastskyd.simulator.kernel.gateways.GatewayReport", lacking):
+        await asyncio.sleep(60)
+        (store,) = (await cluster.ask(requests.ListStores())).stores
+    assert "lack at least 6 of the files" in store.message  # the sum of two gateways
 
 
 @simulated()

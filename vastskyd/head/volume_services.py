@@ -210,6 +210,7 @@ class VolumeServices:
             objects=self._goal.objects,
             configured=is_configured,
             lost_sets=self._status.gateway.lost_sets if self._status.gateway else (),
+            missing_files=self._status.gateway.missing_files if self._status.gateway else 0,
             lacks_space=lacks_space(served, self._status.gateway),
             undrained_bytes=drain.stored_bytes,
             drained=drain.drained,

@@ -82,3 +82,21 @@ def test_a_set_that_the_store_lacks_is_reported_while_it_has_files(site):
     block_until(lambda: site.index.ask().report.lost_sets == (1,))
     client.delete_object(Bucket="bucket", Key="a")
     block_until(lambda: not site.index.ask().report.lost_sets)
+
+
+@pytest.mark.long
+def test_files_that_a_set_lacks_are_counted_until_their_objects_are_deleted(site):
+    site.create()
+    own, client = site.add_set(1), site.index.client()
+    client.create_bucket(Bucket="bucket")
+    for key in "ab":
+        client.put_object(Bucket="bucket", Key=key, Body=payload(SMALL))
+    own.kill("gateway")
+    for each in own.mount.glob("set-*/*/*/*"):
+        each.unlink()
+    own.start("gateway")
+    own.wait_until_ready()
+    client.put_object(Bucket="bucket", Key="c", Body=payload(SMALL))
+    block_until(lambda: own.ask().report.missing_files == 2)
+    client.delete_object(Bucket="bucket", Key="a")
+    block_until(lambda: own.ask().report.missing_files == 1)

@@ -27,6 +27,8 @@ class ServiceReport(SparseRecord):
     """Whether the gateway has applied them. It stays `ready` while it does."""
     lost_sets: tuple[int, ...] = ()
     """The sets that an object store lacks, although its index lists files in them."""
+    missing_files: int = 0
+    """The files that an object store's index lists in this set, which lacks them."""
     lacks_space: bool = False
     """Whether the gateway's volume is nearly full."""
     undrained_bytes: int = 0

@@ -9,6 +9,7 @@ from typing import Final
 from aiohttp import web
 
 from vastskyd.model.cluster.objects.services import SETS_MAX, GatewayReport
+from vastskyd.objects.cluster.missing_files import MissingFiles
 from vastskyd.objects.gateway import Job
 from vastskyd.objects.index import files, sets
 from vastskyd.objects.sets.local import LocalSet
@@ -34,6 +35,7 @@ class Monitor:
         # Whether the index refuses files for the set; None if that is unknown.
         self._closed: bool | None = None
         self._lost_sets: tuple[int, ...] = ()
+        self._missing = self._own and MissingFiles(store.index, self._own)
 
     def jobs(self, interval_s: float) -> list[Job]:
         jobs: list[Job] = [("Measuring the volume", self._measure, interval_s)]
@@ -42,6 +44,8 @@ class Monitor:
             jobs.append(("Closing", lambda: self._close_if_drained(own), interval_s))
         else:
             jobs.append(("Finding lost sets", self._find_lost_sets, interval_s))
+        if self._missing:
+            jobs.append(("Finding missing files", self._missing.check_page, interval_s))
         return jobs
 
     def count_requests(self, server: web.Server) -> web.Server:
@@ -111,6 +115,7 @@ class Monitor:
             size_bytes=self._space[0],
             free_bytes=self._space[1],
             lost_sets=self._lost_sets,
+            missing_files=self._missing.count if self._missing else 0,
             drained=drained,
             drain_problem=self._store.problems.get("Drain", "") if draining and not drained else "",
             set_reads=accesses["reads"],

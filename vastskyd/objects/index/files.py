@@ -163,15 +163,21 @@ async def dequeue(session: Session, set_id: int, names: Sequence[str]) -> None:
     await session.run_many(sql, [(name, set_id) for name in sorted(names)])
 
 
+async def listed(
+    session: Session, set_id: int, names: Sequence[str], table: str = "files"
+) -> set[str]:
+    """Returns the names that have a row in the table."""
+    marks = ", ".join(f"${position + 2}" for position in range(len(names)))
+    sql = f"SELECT name FROM {table} WHERE set_id = $1 AND name IN ({marks})"
+    return {row[0] for row in await session.run(sql, set_id, *names)} if names else set()
+
+
 async def unreferenced(session: Session, set_id: int, names: Sequence[str]) -> list[str]:
     """Returns the names that have no row. A row moves only from `files` to `deletions`, so the
     tables are read in that order."""
     for table in ("files", "deletions"):
-        if names:
-            marks = ", ".join(f"${position + 2}" for position in range(len(names)))
-            sql = f"SELECT name FROM {table} WHERE set_id = $1 AND name IN ({marks})"
-            known = {row[0] for row in await session.run(sql, set_id, *names)}
-            names = [name for name in names if name not in known]
+        known = await listed(session, set_id, names, table)
+        names = [name for name in names if name not in known]
     return list(names)
 
 

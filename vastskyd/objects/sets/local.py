@@ -156,6 +156,12 @@ class LocalSet:
                 if file_format.NAME.fullmatch(name) and self.path(name) == f"{directory}/{name}":
                     yield name
 
+    def absent(self, names: Sequence[str]) -> list[str]:
+        """Returns the names without a file. Blocks."""
+        found = [name for name in names if not os.access(self.path(name), os.F_OK)]
+        os.stat(self.root)  # raises if the volume is gone or fails
+        return found
+
     def clean_up(self, function: Callable[[], None]) -> None:
         def quietly() -> None:
             with contextlib.suppress(OSError):

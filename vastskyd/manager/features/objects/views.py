@@ -60,7 +60,7 @@ def store_view(context: PlanningContext, store: Store) -> views.StoreView:
         id=store.id,
         name=store.name,
         state=state,
-        message=message or _lost_sets_note(context, store) or next(notes, ""),
+        message=message or _losses_note(context, store) or next(notes, ""),
         address=store.address,
         endpoint=index.endpoint,
         dns_names=settings.dns_names,
@@ -87,11 +87,14 @@ def store_view(context: PlanningContext, store: Store) -> views.StoreView:
     )
 
 
-def _lost_sets_note(context: PlanningContext, store: Store) -> str:
-    """Describes lost sets. This is only a note, because a forced removal accepts the loss."""
+def _losses_note(context: PlanningContext, store: Store) -> str:
+    """Describes lost sets and files. This is only a note, because `--force` accepts the loss."""
     report = service_report(context, store.index)
-    lost = ", ".join(f"set {each}" for each in (report.lost_sets if report else ()))
-    return lost and f"some objects have files in {lost}, which the store lacks"
+    if lost := ", ".join(f"set {each}" for each in (report.lost_sets if report else ())):
+        return f"some objects have files in {lost}, which the store lacks"
+    reports = (service_report(context, each) for each in store.volumes(context.records))
+    count = sum(each.missing_files for each in reports if each)
+    return f"its sets lack at least {count} of the files that its index lists" if count else ""
 
 
 def _part_view(

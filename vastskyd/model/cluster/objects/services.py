@@ -137,6 +137,8 @@ class GatewayReport(SparseRecord):
     """Of the file system."""
     lost_sets: tuple[int, ...] = ()
     """From the index volume: the sets that have files in the index, but are not in the store."""
+    missing_files: int = 0
+    """The files that the index lists in the set, and that were not found so far."""
     drained: bool = False
     """Whether the set is draining and empty, and the index refuses new files for it."""
     drain_problem: str = ""
