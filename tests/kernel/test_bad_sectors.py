@@ -7,7 +7,7 @@ from unittest.mock import patch
 
 import pytest
 
-from vastskyd.kernel.bad_sectors import confirmed, failed_reads
+from vastskyd.kernel.bad_sectors.search import confirmed, failed_reads, logged
 from vastskyd.model.errors import DeviceError
 from vastskyd.model.units import MIB
 from vastskyd.ports.devicemapper import MASK_RANGES_MAX
@@ -25,14 +25,15 @@ def line(disk: str, sector: int, operation: str = "0x0:(READ)") -> str:
 
 def test_only_reads_of_the_extent_are_hints() -> None:
     log = line("nvme1c3n1", 1008) + line("nvme1n2", 1016) + line("nvme1n1", 2000)
-    assert failed_reads(log + line("nvme1n1", 1000), "nvme1n1", EXTENT) == [0, 4096]
+    assert failed_reads(logged(log + line("nvme1n1", 1000)), "nvme1n1", EXTENT) == [0, 4096]
 
 
 def test_a_failed_write_or_flush_voids_earlier_hints() -> None:
-    assert failed_reads(line("sda", 1008) + line("sda", 3000, "0x1:(WRITE)"), "sda", EXTENT)
+    read = line("sda", 1008)
+    assert failed_reads(logged(read + line("sda", 3000, "0x1:(WRITE)")), "sda", EXTENT)
     for sector in (1500, 0):
         with pytest.raises(DeviceError):
-            failed_reads(line("sda", 1008) + line("sda", sector, "0x1:(WRITE)"), "sda", EXTENT)
+            failed_reads(logged(read + line("sda", sector, "0x1:(WRITE)")), "sda", EXTENT)
 
 
 def test_a_slow_disk_confirms_more_with_more_effort(monkeypatch: pytest.MonkeyPatch) -> None:

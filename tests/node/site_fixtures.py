@@ -65,6 +65,7 @@ class Site:
         self.world.hosts[name].addresses = (self.address(name),)
         kernel: Any = FakeKernel(self.world.hosts[name], self.world.door(name))
         kernel.close, kernel.use_servers.running = lambda: None, kernel.exports.running
+        kernel.trace_errors = asyncio.Event().wait
         _KERNEL.set(kernel)
         top = self.root / name
         top.mkdir(exist_ok=True)

@@ -46,6 +46,7 @@ async def start(root: Path, world: World, monkeypatch: pytest.MonkeyPatch) -> As
         hardware.addresses = (f"127.0.0.{len(world.hosts)}",)
         kernel = FakeKernel(hardware, world.door(name))
         monkeypatch.setattr(kernel, "close", lambda: None, raising=False)
+        monkeypatch.setattr(kernel, "trace_errors", asyncio.Event().wait, raising=False)
         # Only the real servers of uses have certificates to renew.
         monkeypatch.setattr(kernel.use_servers, "running", kernel.exports.running, raising=False)
         kernels[name] = kernel

@@ -426,12 +426,12 @@ async def test_a_write_that_a_full_log_hides_is_not_undone(
 
 
 @simulated(apart)
-async def test_attempts_do_not_keep_a_new_error_out_of_the_kernels_log(cluster: SimCluster) -> None:
+async def test_failed_attempts_do_not_hide_a_new_error(cluster: SimCluster) -> None:
     legs = await replicas(cluster)
     for leg in legs:
         leg.damage(BAD)
     assert await unreadable(cluster) == {BAD}
-    await asyncio.sleep(3)  # the first attempt has used up the log's messages
+    await asyncio.sleep(3)  # the first attempt has failed
     for leg in legs:
         leg.damage(0)
     reads = cluster.spawn(unreadable(cluster, limit_s=60))

@@ -46,6 +46,12 @@ ls -d /dev/vastsky/* 2>/dev/null
 systemctl list-units --all --plain --no-legend 'vastsky-export@*'
 """
 
+# Servers have tracefs, but the image masks its unit, and User Mode Linux may lack it.
+_MOUNT_TRACEFS = (
+    "rm -f /etc/systemd/system/sys-kernel-tracing.mount;"
+    " mountpoint -q /sys/kernel/tracing || mount -t tracefs tracefs /sys/kernel/tracing"
+)
+
 
 class Hosts:
     """A lab's hosts: heads, of which the first creates the cluster, and storage servers."""
@@ -90,6 +96,7 @@ class Hosts:
         self.put_programs(guest)
         guest.put(TIMEOUTS_FILE, GENEROUS_TIMEOUTS if generous else b"")
         guest.put(SETTINGS_FILE, settings.encode())
+        guest.run(_MOUNT_TRACEFS, 60, check=False)
 
     def prepare_with_defaults(self, guest: Guest) -> None:
         """Prepares a host that keeps the product's timeouts."""

@@ -10,11 +10,14 @@ _HOLDERS = "tests/head/test_holders.py::test_each_holding_has_a_leg_with_the_cur
 
 MUTANTS = (
     mutant(
-        "sectors-recovery-floods-the-log",
-        "reads of lost blocks hide a new bad sector, whose request then hangs",
-        "vastskyd/head/bad_blocks/block_recovery.py",
-        ("await self.masks.spare_log()", "pass"),
-        f"{_RECOVERY}attempts_do_not_keep_a_new_error_out_of_the_kernels_log",
+        "sectors-displaced-by-a-flood",
+        "the errors of another disk hide a bad sector",
+        "vastskyd/kernel/bad_sectors/error_trace.py",
+        (
+            "self._devices[request.device] = self._devices.pop(request.device, {})",
+            'self._devices.setdefault("", {})',
+        ),
+        "tests/kernel/test_error_trace.py::test_a_flood_is_bounded_and_hides_no_other_disk",
     ),
     mutant(
         "sectors-stale-holder",

@@ -39,14 +39,14 @@ MUTANTS = (
     mutant(
         "transient-no-control-read",
         "an outage counts as bad sectors",
-        "vastskyd/kernel/bad_sectors.py",
+        "vastskyd/kernel/bad_sectors/search.py",
         ("if self._disk_fails():", "if False:"),
         _SEARCH + "an_outage_of_the_whole_disk_is_no_bad_sector",
     ),
     mutant(
         "transient-no-confirmation",
         "errors that have ended count as bad sectors",
-        "vastskyd/kernel/bad_sectors.py",
+        "vastskyd/kernel/bad_sectors/search.py",
         ("probe.confirm()", "pass"),
         _SEARCH + "errors_of_an_area_that_end_during_the_search_do_not_count",
     ),

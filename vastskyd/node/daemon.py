@@ -249,6 +249,7 @@ class Host:
         )
         try:
             async with asyncio.TaskGroup() as group:
+                group.create_task(kernel.trace_errors(), name="disk errors")
                 group.create_task(certificates.run(), name="certificates")
                 group.create_task(storage.run(self._certificates_changed), name="etcd")
                 group.create_task(self._member.run(certificates.around), name="member")

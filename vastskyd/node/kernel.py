@@ -85,6 +85,10 @@ class HostKernel:
     def queue_problem(self) -> str:
         return self._queues.problem()
 
+    async def trace_errors(self) -> None:
+        """Collects failed disk requests for the search for bad sectors, until it is cancelled."""
+        await self.dm.sectors.trace.run()
+
     def close(self) -> None:
         self._queues.close()
         self._events.close()

@@ -1,5 +1,7 @@
 """Bad sectors of remote disks cost no more than their blocks. They stay bad when overwritten."""
 
+from functools import partial
+
 import pytest
 
 from tests.cluster.apart.block_fixtures import blocks, event_kinds, lost
@@ -14,6 +16,17 @@ pytestmark = [pytest.mark.lab, pytest.mark.qemu]
 STORE = "store1"
 DISKS = ("nvme0", "nvme1", "nvme2")
 KINDS = {"plain": "", "thin": "--thin"}
+INSTANCES = "/sys/kernel/tracing/instances"
+# Fails reads of another disk for ten minutes, and so uses up the kernel's ten messages in 5 s.
+NOISE = """\
+import contextlib, mmap, os, sys, time
+fd, block = os.open(sys.argv[1], os.O_DIRECT), mmap.mmap(-1, 4096)
+for _ in range(3000):
+    for _ in range(12):
+        with contextlib.suppress(OSError):
+            os.preadv(fd, [block], 90 << 20)
+    time.sleep(0.2)
+"""
 
 
 @pytest.fixture(scope="module")
@@ -66,6 +79,41 @@ def test_a_scrub_keeps_both_damaged_legs(cluster, volume):
     assert blocks(cluster, volume) == []
     assert lost(cluster, volume) == []
     assert "leg-lost" not in event_kinds(cluster, volume)
+
+
+@pytest.mark.parametrize("volume", ["plain"], indirect=True)
+def test_a_flood_of_errors_hides_no_bad_sector(cluster, volume):
+    store, used = cluster[STORE], [disk for _, disk in cluster.leg_disks(volume)]
+    (noisy,) = set(DISKS).difference(used)
+    for disk, block in zip(used, (37, 300), strict=True):
+        damage(cluster, volume, disk, block)
+    store.fail_sectors(noisy, [90 * MIB // SECTOR_BYTES])
+    store.run(["systemd-run", "--unit=noise", "python3", "-c", NOISE, store.disk_link(noisy)])
+    try:
+        eventually("the log is full", lambda: store.run("dmesg | grep 'callbacks suppressed'"), 30)
+        assert "no difference" in cluster.ctl(f"volume scrub {volume} --json", 90).stdout
+    finally:
+        store.run("systemctl stop noise")
+    name = store.run(f"basename $(realpath {store.disk_link(noisy)})").stdout.strip()
+    logged = store.run("dmesg | grep -o 'error, dev [a-z0-9]*' | cut -d ' ' -f 3").stdout.split()
+    print(f"{name} has {logged.count(name)} of {len(logged)} logged errors")
+    searches = cluster[MANAGER].run("journalctl -u vastskyd --since -2min").stdout
+    assert searches.count("4096 unreadable bytes") > 1
+    assert lost(cluster, volume) == []
+    assert "leg-lost" not in event_kinds(cluster, volume)
+
+
+def test_the_trace_is_small_and_ends_with_vastskyd(cluster):
+    store = cluster[STORE]
+    size = f"cat {INSTANCES}/vastsky/buffer_size_kb"
+    for end in ("stop", "kill --signal=KILL"):
+        eventually("it traces", lambda: int(store.run(size).stdout) < 140, 60)
+        inode = store.run(f"stat -c %i {INSTANCES}/vastsky").stdout.strip()
+        store.run(f"systemctl {end} vastskyd", 60)
+        is_gone = partial(store.run, f"! ls -i {INSTANCES} | grep -w {inode}")
+        eventually("the instance is removed", is_gone, 30)
+        store.run("systemctl start vastskyd", 120)
+    eventually("it is back", lambda: cluster.disk_of(STORE, DISKS[0]).state == "online", 60)
 
 
 def test_a_rebuild_loses_only_the_bad_block_of_the_last_leg(cluster, volume):

@@ -84,8 +84,6 @@ class SetUpMultipath(DeviceAction, frozen=True):
     mask: tuple[Range, ...] = ()
     stops: tuple[LegName, ...] = ()
     """Other legs, whose I/O must fail before the mask takes effect."""
-    retry: bool = False
-    """Reinstates the path, even if the leg has it already."""
 
     async def run(self, kernel: Kernel) -> None:
         dm, paths, size_bytes = kernel.dm, self.paths, self.size_bytes
@@ -99,8 +97,6 @@ class SetUpMultipath(DeviceAction, frozen=True):
         for other in self.stops:
             await dm.replace_with_error(other.dm_name())
         await dm.ensure_leg(self.name, paths, size_bytes)
-        if self.retry:
-            await dm.retry_leg(self.name)
 
 
 class StopQueueing(DeviceAction, frozen=True):

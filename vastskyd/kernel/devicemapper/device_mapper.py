@@ -12,7 +12,8 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
-from vastskyd.kernel import bad_sectors, device_users, kill_writers, modules, subprocesses, sysfs
+from vastskyd.kernel import device_users, kill_writers, modules, subprocesses, sysfs
+from vastskyd.kernel.bad_sectors.search import SectorSearch
 from vastskyd.kernel.call_client import Calls
 from vastskyd.kernel.devicemapper import (
     active_table,
@@ -67,7 +68,7 @@ _STAT_WRITTEN = 6  # sectors written: Documentation/block/stat.rst
 class LinuxDeviceMapper:
     def __init__(self, calls: Calls) -> None:
         self._calls = calls
-        self._journal = asyncio.Lock()
+        self.sectors = SectorSearch(calls)
         # Searches for users share one CPU. Many at once would all exceed their timeout.
         self._search = asyncio.Lock()
         # One change at a time per device: two callers would load tables over each other.
@@ -102,7 +103,7 @@ class LinuxDeviceMapper:
         return not modules.missing(("dm-integrity", "dm-delay", "loop"))
 
     async def find_bad_sectors(self, extent: ExtentId, effort_s: float) -> tuple[Range, ...]:
-        return await bad_sectors.find(self._calls, self._journal, extent, effort_s)
+        return await self.sectors.find(extent, effort_s)
 
     async def ensure_mask(
         self, name: MaskName, path: str, ranges: tuple[Range, ...], size_bytes: int

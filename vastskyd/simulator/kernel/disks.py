@@ -214,9 +214,8 @@ class DiskBlock(Block):
         self.sequence = next(_SEQUENCE)
         self.took_s = 0.0
         self._taken: dict[asyncio.Task[object], Bio] = {}
-        self._burst = (0.0, 0)
         self._retries_until_s = 0.0
-        self._logged = deque[Bio](maxlen=500)  # the failed requests in the kernel's log
+        self._traced = deque[Bio](maxlen=500)  # the failed requests, the newest first
         # Slot writes in flight: a power cut loses, completes or tears them.
         self.writing: dict[int, bytes] = {}
         # As in kernel/direct_io.py: writes and slot reads wait for earlier ones.
@@ -274,21 +273,12 @@ class DiskBlock(Block):
         try:
             return self.media.access(bio)
         except IoError:
-            if self._may_log():
-                self._logged.appendleft(bio)
+            self._traced.appendleft(bio)
             raise
 
-    def _may_log(self, messages: int = 1) -> bool:
-        """The kernel logs ten failed requests in five seconds."""
-        began_s, count = self._burst
-        if self.kernel.loop.time() - began_s > 5:
-            began_s, count = self.kernel.loop.time(), 0
-        self._burst = began_s, count + messages
-        return count < 10
-
     async def find_bad_sectors(self, extent: range, effort_s: float) -> tuple[Range, ...]:
-        """Does what kernel/bad_sectors.py does."""
-        inside = [bio for bio in self._logged if bio.grain in extent]
+        """Does what kernel/bad_sectors/search.py does."""
+        inside = [bio for bio in self._traced if bio.grain in extent]
         reads = itertools.takewhile(lambda bio: bio.op not in (Op.WRITE, Op.WRITE_META), inside)
         hints = list(reads)[:MASK_RANGES_MAX]
         if inside and not hints:
@@ -308,7 +298,6 @@ class DiskBlock(Block):
         await asyncio.sleep(0.1 * bool(bad))
         errors = reads_each * len(bad) + bool(hints and media.fails_reads)
         await self.await_retries(errors * media.error_s)
-        self._may_log(errors)
         starts = ((grain - extent.start) * GRAIN_BYTES for grain in failing(bad))
         return merged((start, start + GRAIN_BYTES) for start in starts)[:MASK_RANGES_MAX]
 

@@ -1,7 +1,7 @@
 """Finds the unreadable blocks of an extent.
 
-The kernel's log names the first sector of each failed request. That is only a hint: a block counts
-if reading it fails now, repeatedly or after the disk's own retries. Control reads of the disk's
+The kernel names the first sector of each failed request. That is only a hint: a block counts if
+reading it fails now, repeatedly or after the disk's own retries. Control reads of the disk's
 metadata, at the start and after each error, show whether the whole disk or its path fails.
 """
 
@@ -11,11 +11,13 @@ import mmap
 import os
 import re
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from pathlib import Path
+from typing import NamedTuple
 
 from vastskyd.kernel import direct_io, subprocesses, sysfs
+from vastskyd.kernel.bad_sectors.error_trace import ErrorTrace, FailedRequest
 from vastskyd.kernel.call_client import Calls
 from vastskyd.kernel.devicemapper import active_table
 from vastskyd.kernel.direct_io import BLOCK_BYTES
@@ -31,6 +33,7 @@ from vastskyd.ports.devicemapper import MASK_RANGES_MAX, SEARCH_EFFORTS_S, SEARC
 _JOURNAL = ("journalctl", "--dmesg", "--priority=err", "--lines=500", "--output=cat", "--quiet")
 _JOURNAL_TIMEOUT_S = 10.0
 _JOURNAL_LAG_S = 0.3
+_DISKSTATS = Path("/proc/diskstats")
 # blk_print_req_error in block/blk-mq.c
 _FAILED = re.compile(r" error, dev (\S+), sector (\d+) op 0x\w+:\((\w+)\)")
 _NVME_CONTROLLER = re.compile(r"(?<=\d)c\d+(?=n\d+$)")
@@ -44,25 +47,49 @@ _ERRATIC_ROUNDS, _CONFIRMATION_S = 32, 0.4
 _MEDIA_ERRORS = (errno.EIO, errno.ENODATA, errno.EILSEQ, errno.EREMOTEIO)
 
 
-async def find(
-    calls: Calls, journal: asyncio.Lock, extent: ExtentId, effort_s: float
-) -> tuple[Range, ...]:
-    what = f"search extent {extent} for bad sectors"
-    for pause_s in (0, _JOURNAL_LAG_S):
-        await asyncio.sleep(pause_s)
-        async with journal:  # one process at a time
-            log = (await subprocesses.run(_JOURNAL, _JOURNAL_TIMEOUT_S)).output
-        act = partial(_search, extent, log, min(effort_s, SEARCH_EFFORTS_S[-1]))
-        try:
-            if found := await calls.call(act, SEARCH_TIMEOUT_S, what, exclusive_key=what):
-                return found
-        except DeviceError:
-            if pause_s:
-                raise
-    return ()
+class _Place(NamedTuple):
+    """An extent begins at `offset_bytes` of a `device`, and has these `sectors` of its `disk`.
+    `names` has the kernel names of all devices, by their numbers."""
+
+    device: str
+    offset_bytes: int
+    disk: str
+    sectors: range
+    names: dict[str, str]
 
 
-def _search(extent: ExtentId, log: str, effort_s: float) -> tuple[Range, ...]:
+class SectorSearch:
+    """Takes its hints from the `trace`. The kernel's log, which omits most errors of a burst, has
+    those that were not traced, as while vastskyd was restarting."""
+
+    def __init__(self, calls: Calls) -> None:
+        self._calls = calls
+        self._journal = asyncio.Lock()
+        self.trace = ErrorTrace(calls)
+
+    async def find(self, extent: ExtentId, effort_s: float) -> tuple[Range, ...]:
+        what = f"search extent {extent} for bad sectors"
+        call = partial(self._calls.call, timeout_s=SEARCH_TIMEOUT_S, what=what, exclusive_key=what)
+        place: _Place = await call(partial(_locate, extent))
+        search = partial(_search, place, min(effort_s, SEARCH_EFFORTS_S[-1]))
+        traced = (e._replace(device=place.names.get(e.device, "")) for e in self.trace.recent())
+        if hints := failed_reads(traced, place.disk, place.sectors):
+            return await call(partial(search, hints))
+        for pause_s in (0, _JOURNAL_LAG_S):
+            await asyncio.sleep(pause_s)
+            async with self._journal:  # one process at a time
+                log = (await subprocesses.run(_JOURNAL, _JOURNAL_TIMEOUT_S)).output
+            try:
+                hints = failed_reads(logged(log), place.disk, place.sectors)
+                if found := await call(partial(search, hints)):
+                    return found
+            except DeviceError:
+                if pause_s:
+                    raise
+        return ()
+
+
+def _locate(extent: ExtentId) -> _Place:
     try:
         (row,) = active_table.read_own(extent_dm_name(extent), extent_dm_uuid(extent))
     except OSError as error:
@@ -70,27 +97,43 @@ def _search(extent: ExtentId, log: str, effort_s: float) -> tuple[Range, ...]:
     number, start = row.parameters.split()
     device = Path("/sys/dev/block", number).resolve()
     first = sysfs.first_number(sysfs.attribute(device / "start")) + int(start)
-    hints = failed_reads(log, sysfs.whole(device).name, range(first, first + row.length_sectors))
-    with direct_io.opened(f"/dev/{device.name}", os.O_RDONLY | os.O_DIRECT) as fd:
-        fails = partial(_fails, fd, int(start) * SECTOR_BYTES)
+    # Requests fail on the hidden path of an NVMe namespace, whose number is not in sysfs.
+    rows = (line.split() for line in _DISKSTATS.read_text().splitlines())
+    return _Place(
+        device=f"/dev/{device.name}",
+        offset_bytes=int(start) * SECTOR_BYTES,
+        disk=sysfs.whole(device).name,
+        sectors=range(first, first + row.length_sectors),
+        names={f"{major}:{minor}": name for major, minor, name, *_ in rows},
+    )
+
+
+def _search(place: _Place, effort_s: float, hints: list[int]) -> tuple[Range, ...]:
+    with direct_io.opened(place.device, os.O_RDONLY | os.O_DIRECT) as fd:
+        fails = partial(_fails, fd, place.offset_bytes)
         disk_fails = partial(_fails, fd, 0, SLOT_OFFSETS_BYTES[0], BLOCK_BYTES)
-        return confirmed(fails, disk_fails, hints, row.length_sectors * SECTOR_BYTES, effort_s)
+        return confirmed(fails, disk_fails, hints, len(place.sectors) * SECTOR_BYTES, effort_s)
 
 
-def failed_reads(log: str, disk: str, sectors: range) -> list[int]:
+def logged(log: str) -> Iterator[FailedRequest]:
+    """Yields the failed requests in the kernel's log, the newest first."""
+    for name, sector, operation in reversed(_FAILED.findall(log)):
+        yield FailedRequest(name, 0 if operation == "FLUSH" else int(sector), operation == "READ")
+
+
+def failed_reads(newest_first: Iterable[FailedRequest], disk: str, sectors: range) -> list[int]:
     """Returns the offsets in the extent of the reads that have failed since its last failed write
     or flush, the newest first. Raises DeviceError if there are none, since no mask would help."""
     found: list[int] = []
-    for name, sector, operation in reversed(_FAILED.findall(log)):
-        is_inside = int(sector) in sectors
+    for name, sector, is_read in newest_first:
         if _NVME_CONTROLLER.sub("", name) != disk:
             continue
-        if operation != "READ" and (is_inside or operation == "FLUSH" or sector == "0"):
+        if not is_read and (sector in sectors or sector == 0):
             if not found:
                 raise DeviceError(f"the last request that failed on {disk} was no read")
             break
-        if is_inside:
-            found.append((int(sector) - sectors.start) * SECTOR_BYTES)
+        if sector in sectors:
+            found.append((sector - sectors.start) * SECTOR_BYTES)
     return found
 
 
@@ -140,8 +183,8 @@ class _Probe:
         return 0.0
 
     def confirm(self) -> None:
-        """Tests whether the disk fails reads at random, and whether the errors have ended. Each
-        error uses up one of the kernel's few log messages, so one round normally has to do."""
+        """Tests whether the disk fails reads at random, and whether the errors have ended. An
+        error can stall the disk, so one round normally has to do."""
         end_s = time.monotonic() + _CONTROLS_S
         for _ in range(_CONTROLS if self.bad else 0):
             if time.monotonic() + self._control_s > end_s:
