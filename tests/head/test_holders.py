@@ -27,14 +27,13 @@ class Leg:
 
 
 class Array:
-    """An entry that a write has cleared returns before the next observation only by a crash."""
+    """An entry that a write has cleared can return before the next observation."""
 
     def __init__(self, rng: random.Random) -> None:
         self.rng, self.assembly, self.versions = rng, 1, itertools.count(1)
         self.legs = {name: Leg() for name in "abc"[: rng.randint(1, 3)]}
         self.members = dict(self.legs)
         self.current = [0] * len(BLOCKS)
-        self.cleared: set[int] = set()
         self.syncing = False
 
     def store(self) -> None:
@@ -43,6 +42,7 @@ class Array:
 
     def write(self, block: int) -> None:
         version, has_failed = next(self.versions), False
+        is_full = self.rng.random() < 0.1
         for name, leg in self.members.items():
             if leg.write_error and block in leg.log:
                 continue
@@ -51,8 +51,8 @@ class Array:
                 leg.log.add(block)
             else:
                 self.current[block] = leg.data[block] = version
-                self.cleared |= leg.log & {block}
-                leg.log.discard(block)
+                if not is_full:
+                    leg.log.discard(block)
         if has_failed:
             self.store()
 
@@ -80,14 +80,13 @@ class Array:
             leg.log, leg.write_error = set(leg.stored), False
 
     def run(self, before: SegmentHolders) -> None:
-        self.cleared, self.syncing = set(), self.rng.random() < 0.2
+        self.syncing = self.rng.random() < 0.2
         for name, leg in self.members.items():
             leg.write_error &= name in before.reliable or self.rng.random() < 0.5
         if is_changed := self.rng.random() < 0.3:
             self.change_members()
         for block in self.rng.choices(BLOCKS, k=self.rng.randrange(4)):
-            if block not in self.cleared:
-                self.rng.choice((self.write, self.write, self.fail_reads))(block)
+            self.rng.choice((self.write, self.write, self.fail_reads))(block)
         if self.rng.random() < 0.15:
             self.crash()
         elif not is_changed and self.rng.random() < 0.2:
@@ -100,6 +99,7 @@ class Array:
             logs = {name: log[:1] for name, log in logs.items()}
         reliable = frozenset(name for name, leg in members.items() if not leg.write_error)
         found = Logs(1, logs, reliable, self.syncing, frozenset(members), is_cut)
+        found = replace(found, resyncs=self.syncing)
         return replace(
             found, sync_source=next(iter(members)), assembly=str(self.assembly), queueing=QUEUEING
         )
@@ -133,9 +133,9 @@ MOVED = [seen("a", ""), seen("ac", "ac"), seen("acd", "acd"), seen("cd", "cd")]
 CASES = {
     "both fail a read": ([seen("ab", "ab")], ["a", "b"]),
     "both fail a write": ([seen("ab", "ab", "ab")], ["ab"]),
-    "one has missed a write": ([seen("ab", "a", "a"), seen("ab", "ab", "ab")], ["b"]),
+    "one has missed a write": ([seen("ab", "a", "a"), seen("ab", "ab", "ab")], ["ab"]),
     "the last leg fails a write": ([seen("a", ""), seen("a", "a", "a")], ["a"]),
-    "and a leg returns": ([seen("a", ""), seen("a", "a", "a"), seen("ab", "ab", "a")], ["a"]),
+    "and a leg returns": ([seen("a", ""), seen("a", "a", "a"), seen("ab", "ab", "a")], ["ab"]),
     "a resync fails": ([seen("ab", "ab", syncing=True, sync_source="b")], ["b"]),
     "after its source has failed": (
         [seen("b", "", syncing=True, failed_sources=("a",)), seen("b", "b", sync_source="b")],
@@ -147,14 +147,8 @@ CASES = {
         [MOVED[0], seen("ac", "ac", queueing={"a"}), seen("a", "a", epoch=2)],
         ["a"],
     ),
-    "a move and a restart": ([*MOVED, seen("cd", "cd", is_first=True)], ["acd"]),
-    "a log may be full": ([*MOVED, seen("cd", "cd", is_cut=True)], ["acd"]),
-    "or was as the holder left": ([*MOVED[:2], seen("acd", "acd", is_cut=True), MOVED[3]], ["acd"]),
-    "all legs move": ([*MOVED, seen("de", "de")], ["a"]),
-    "a move and a detach": (
-        [*MOVED, seen("cd", "cd", detaching=True), seen("cd", "cd", epoch=2, was_clean=True)],
-        ["a"],
-    ),
+    "a move": (MOVED, ["acd"]),
+    "all legs move": ([*MOVED, seen("de", "de")], ["acde"]),
     "a move and a crash": ([*MOVED, seen("cd", "cd", epoch=2)], ["acd"]),
 }
 

@@ -65,7 +65,7 @@ def test_previous_release_py_describes_the_last_recorded_release() -> None:
     }
 
 
-IGNORED = {"Volume": ("amended",)}
+IGNORED = {"Volume": ("amended",), "SegmentHolders": ("detaching",)}
 """Members that a release has stored, and that are skipped when the record is read."""
 
 

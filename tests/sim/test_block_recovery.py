@@ -148,7 +148,7 @@ async def test_the_last_holder_is_remembered(cluster: SimCluster, steps: str) ->
         await cluster.detach()
         await cluster.attach("v", head := "h2")
         held = [h.extents for h in cluster.state_of("v").holders[0].holdings]
-        assert (source.extent.id,) in held
+        assert any(source.extent.id in each for each in held)
     if "crash" in steps:
         assert await cluster.checker.write("h2", "v", 0)
         world.power_cut("h2")

@@ -30,7 +30,7 @@ MUTANTS = (
         "sectors-holder-after-crash",
         "an entry that a crash has brought back hides an overwrite",
         "vastskyd/head/planning/holders.py",
-        ("was_watched or was_detached", "True"),
+        ("group.union(dict(before.logs), now.logs)", "group"),
         _HOLDERS,
     ),
     mutant(

@@ -121,13 +121,6 @@ MUTANTS = (
         _FAULTS + "a_restart_outlasts_the_attach_timeout",
     ),
     mutant(
-        "transient-full-log-hides-write",
-        "a block that stays in a full log counts as unwritten",
-        "vastskyd/head/planning/holders.py",
-        (" and not (before.is_cut or now.is_cut)", ""),
-        "tests/sim/test_block_recovery.py::test_a_write_that_a_full_log_hides_is_not_undone",
-    ),
-    mutant(
         "transient-journal-keeps-failed-leg",
         "a journal relies on a leg that has refused the write",
         "vastskyd/kernel/md/attributes.py",

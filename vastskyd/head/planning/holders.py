@@ -7,7 +7,7 @@ that write.
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import reduce
 
 import msgspec
@@ -17,7 +17,7 @@ from vastskyd.head.planning.refused_writes import is_current
 from vastskyd.model.cluster.lost_ranges import Holding, SegmentHolders
 from vastskyd.model.cluster.records import Layout, LegState, Transport
 from vastskyd.model.ids import ExtentId
-from vastskyd.model.ranges import Range, intersection, merged, without_ranges
+from vastskyd.model.ranges import Range, intersection, without_ranges
 from vastskyd.model.state.desired_state import SegmentSpec, VolumeSpec
 from vastskyd.ports.md import MdArray, MemberState
 
@@ -35,8 +35,7 @@ class Logs:
     """An observation of an array. Members that SegmentHolders has are described there.
 
     The manager has `accepted` some legs as complete. If `is_cut`, each log may continue beyond its
-    last entry. `was_clean`: the array is not writable yet, and md had stored all changes of its
-    logs. A resync would read `sync_source`. `is_first`: this vastskyd has not seen it before.
+    last entry. A resync would read `sync_source`, and `resyncs` if one is running.
     """
 
     epoch: int
@@ -45,12 +44,10 @@ class Logs:
     syncing: bool
     accepted: frozenset[ExtentId]
     is_cut: bool = False
-    was_clean: bool = False
     sync_source: ExtentId | None = None
+    resyncs: bool = False
     assembly: str = ""
     queueing: frozenset[ExtentId] = frozenset()
-    detaching: bool = False
-    is_first: bool = False
     failed_sources: tuple[ExtentId, ...] = ()
 
     def perhaps_logged(self, extent: ExtentId) -> Ranges:
@@ -71,14 +68,13 @@ def logs_of(
         epoch=volume.epoch,
         assembly=array.assembly,
         queueing=frozenset(leg for leg in writers.values() if _queues_errors(leg, observed)),
-        detaching=not volume.attached,
         logs={extent: array.bad_blocks.get(name, ()) for name, extent in writers.items()},
         reliable=frozenset(writers[name] for name in writers if name not in array.write_errors),
         syncing=_is_syncing(array),
         accepted=frozenset(_accepted(segment)),
         is_cut=not array.logs_bad_blocks,
-        was_clean=array.read_only and not array.needs_resync,
         sync_source=writers.get(array.sync_source),
+        resyncs=array.needs_resync and not array.read_only,
         failed_sources=_failed_sources(array, observed),
     )
 
@@ -138,9 +134,9 @@ def advance(before: SegmentHolders, now: Logs) -> SegmentHolders:
     found: defaultdict[_Group, list[Range]] = defaultdict(list)
     overwritten, sources = _overwritten_by_resync(before, now)
     for holding in before.holdings:
-        for group, ranges in _after_writes(holding, before, now):
-            found[group] += without_ranges(ranges, overwritten)
-            found[group | sources] += intersection(ranges, overwritten)
+        group = _after_writes(holding, before, now)
+        found[group] += without_ranges(holding.ranges, overwritten)
+        found[group | sources] += intersection(holding.ranges, overwritten)
     for leg in now.accepted.intersection(now.logs):
         found[frozenset([leg])] += without_ranges(_ALL, now.perhaps_logged(leg))
     return SegmentHolders(
@@ -151,50 +147,22 @@ def advance(before: SegmentHolders, now: Logs) -> SegmentHolders:
         logs=tuple(sorted(now.logs.items())),
         reliable=tuple(sorted(now.reliable)),
         queueing=tuple(sorted(now.reliable & now.queueing)),
-        detaching=now.detaching,
         syncing=now.syncing,
         is_cut=now.is_cut,
         failed_sources=now.failed_sources,
     )
 
 
-def _after_writes(
-    holding: Holding, before: SegmentHolders, now: Logs
-) -> list[tuple[_Group, Ranges]]:
-    """Adds the legs that may have taken a write which the holders have missed."""
+def _after_writes(holding: Holding, before: SegmentHolders, now: Logs) -> _Group:
+    """Adds the legs that may have taken a write which the holders have missed.
+
+    An entry that has stayed does not rule that out. A crash or another error can bring it back,
+    and a full log keeps one that it cannot split (block/badblocks.c, _badblocks_clear).
+    """
     group = frozenset(holding.extents)
     is_same_run = before.assembly == now.assembly  # md does not store its flag for write errors
     reliable = now.reliable.intersection(before.reliable if is_same_run else before.queueing)
-    parts = [(group, holding.ranges)]
-    if group <= reliable:
-        return parts
-    unwritten = _unwritten(before, now)
-    unwritten_anywhere = merged(each for leg in reliable for each in unwritten[leg])
-    for leg in (leg for leg in unwritten if leg not in group):
-        kept = (*unwritten[leg], *unwritten_anywhere)
-        same = [(legs, intersection(ranges, kept)) for legs, ranges in parts]
-        wider = [(legs | {leg}, without_ranges(ranges, kept)) for legs, ranges in parts]
-        parts = [(legs, ranges) for legs, ranges in (*same, *wider) if ranges]
-    return parts
-
-
-def _unwritten(before: SegmentHolders, now: Logs) -> dict[ExtentId, Ranges]:
-    """Returns the ranges in which each leg has taken no write, which would have cleared its entry.
-    A crash or another error can bring an entry back, and a full log keeps one that it cannot split
-    (block/badblocks.c, _badblocks_clear)."""
-    earlier = dict(before.logs)
-    if earlier:  # a rebuilt leg begins with the entries that all others had
-        earlier = dict.fromkeys(now.reliable, reduce(intersection, earlier.values())) | earlier
-    was_detached = before.detaching and now.was_clean and now.epoch == before.epoch + 1
-    was_watched = before.assembly == now.assembly and not now.is_first
-    is_exact = (was_watched or was_detached) and not (before.is_cut or now.is_cut)
-    has_failed = {*before.reliable} - now.reliable
-    return {
-        leg: intersection(earlier.get(leg, ()), now.logs.get(leg, ()))
-        if is_exact and leg not in has_failed
-        else ()
-        for leg in sorted({*earlier, *now.logs})
-    }
+    return group if group <= reliable else group.union(dict(before.logs), now.logs)
 
 
 def _overwritten_by_resync(before: SegmentHolders, now: Logs) -> tuple[Ranges, _Group]:
@@ -206,12 +174,13 @@ def _overwritten_by_resync(before: SegmentHolders, now: Logs) -> tuple[Ranges, _
     lost = reduce(intersection, map(now.perhaps_logged, now.logs), _ALL)
     lost_before = reduce(intersection, earlier.values(), _ALL)
     new = without_ranges(lost, lost_before)
+    exposed = lost if now.resyncs else new  # a write may clear an entry ahead of the resync
     is_steady = before.assembly == now.assembly and {*earlier} == {*now.logs} == now.reliable
     failed = (*before.failed_sources, *now.failed_sources)
     source = now.sync_source if is_steady and not failed else None
     if source is None or intersection(new, earlier[source]):
-        return new, frozenset((*earlier, *now.logs, *failed))
-    return new, frozenset([source])
+        return exposed, frozenset((*earlier, *now.logs, *failed))
+    return exposed, frozenset([source])
 
 
 def _minimal(found: Mapping[_Group, list[Range]]) -> Iterator[Holding]:
@@ -246,7 +215,6 @@ class VolumeHolders:
                 is_rewritten = index in self.segments and spec.id in observed.suspended_above
                 if is_rewritten or (has_bad_blocks and _has_bad_blocks(array, observed)):
                     now = logs_of(spec, segment, array, observed)
-                    now = replace(now, is_first=index not in self._syncing)
                     self.segments[index] = advance(self._before(segment, array), now)
                 else:
                     self.segments.pop(index, None)

@@ -114,7 +114,6 @@ class SegmentHolders(SparseRecord):
     """The legs among them that receive every write."""
     queueing: tuple[ExtentId, ...] = ()
     """The reliable legs whose write errors dm-multipath holds, so that md never logs one."""
-    detaching: bool = False
     syncing: bool = False
     """md may be copying between these legs."""
     failed_sources: tuple[ExtentId, ...] = ()
