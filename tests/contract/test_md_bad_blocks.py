@@ -22,6 +22,7 @@ from tests.waiting import until
 from vastskyd.kernel.md import bad_blocks, mdadm, superblock
 from vastskyd.model.device_names import MASK_PARTS, MaskName, VolumeDeviceName
 from vastskyd.model.errors import DeviceError
+from vastskyd.model.ondisk.sector_digests import digests_of, overwritten
 from vastskyd.model.units import KIB, MD_DATA_OFFSET_BYTES
 from vastskyd.ports.devicemapper import LinearTarget
 from vastskyd.ports.md import MemberState
@@ -146,7 +147,32 @@ async def test_a_fenced_source_looks_bad_unless_the_target_is_held(
     assert [bad_blocks.lacks_data(path) for path in stack.paths] == [False, not is_held]
 
 
-@pytest.mark.parametrize("guard", ["none", "marker", "store"])
+async def list_blocks(stack: Stack, leg: int, *offsets: int) -> None:
+    md, device = stack.world.kernel.md, stack.legs[leg]
+    contents = [await md.read_leg(device, each, len(BLOCK)) for each in offsets]
+    listed = tuple(
+        zip((start for start, _ in at(*offsets)), map(digests_of, contents), strict=True)
+    )
+    await md.list_bad_blocks(stack.array, device, listed)
+    assert await md.listed_bad_blocks(device) == listed
+
+
+async def test_a_list_shows_an_overwrite_that_a_full_log_hides(stack: Stack) -> None:
+    md, member = stack.world.kernel.md, 0
+    await start(stack, 1, 2)
+    for offset in (FAR, FAR + 4096, FAR + 8192):
+        log(stack, member, offset)
+    await list_blocks(stack, member, FAR, FAR + 4096, FAR + 8192)
+    for number in range(511):
+        log(stack, member, number * 8192)
+    await stack.world.write(stack.array, FAR + 4096, OTHER)
+    assert await read(stack, FAR + 4096) is None
+    listed = await md.listed_bad_blocks(stack.legs[member])
+    content = await md.read_leg(stack.legs[member], FAR, 3 * len(BLOCK))
+    assert overwritten(listed, MD_DATA_OFFSET_BYTES + FAR, content) == at(FAR + 4096)
+
+
+@pytest.mark.parametrize("guard", ["none", "marker", "list", "store"])
 async def test_an_overwrite_survives_a_crash_only_with_a_guard(stack: Stack, guard: str) -> None:
     md = stack.world.kernel.md
     await start(stack, 1, 2)
@@ -156,8 +182,10 @@ async def test_an_overwrite_survives_a_crash_only_with_a_guard(stack: Stack, gua
     await stack.whole()
     if guard == "marker":
         await md.hold_writes(stack.array, 0, SIZE)
-        await md.mark_bad_blocks(stack.array, stack.legs[1])
+        assert await md.mark_bad_blocks(stack.array, stack.legs[1], 0) is None
         await md.release_writes(stack.array)
+    if guard == "list":
+        await list_blocks(stack, 1, FAR, FAR + 8192)
     attribute(stack, "safe_mode_delay").write_text("600")  # like a busy volume
     await md.store_bad_blocks(stack.array)
     await stack.world.write(stack.array, FAR, OTHER)

@@ -1,12 +1,15 @@
-"""Tests where a salvage may write to the disk of an in-sync leg."""
+"""Tests where a salvage may write to the disk of an in-sync leg, and which sectors it spares."""
 
 import pytest
 
-from vastskyd.head.planning.salvage import unreplicated
+from vastskyd.head.planning.salvage import unreplicated, with_overwrites
 from vastskyd.model.cluster.records import LegState
+from vastskyd.model.ondisk.sector_digests import digests_of
+from vastskyd.model.protocol.peer_requests import ExtentData
 from vastskyd.model.state.desired_state import LegSpec, SegmentSpec
 from vastskyd.model.state.reported_state import LegCondition, LegStatus, SegmentStatus
 from vastskyd.model.units import MIB
+from vastskyd.ports.md import LOST_MARKER
 
 
 @pytest.mark.parametrize(
@@ -28,3 +31,28 @@ def test_another_legs_blocks_are_spared(
         start_mib * MIB,
         14 * MIB,
     )
+
+
+def sectors(letters: str) -> bytes:
+    return b"".join((LOST_MARKER if each == "!" else each.encode()).ljust(512) for each in letters)
+
+
+@pytest.mark.parametrize(
+    ("listed", "legs", "expected"),
+    [
+        ("!!!!!!!!!", ["!!!!!!!!!"], {0: "sssssssss"}),
+        ("!!!!!!!!!", ["!n!!!!!!!"], {0: "snsssssss"}),
+        ("ooooooooo", ["ooooooooo", "nnnnnnnno"], {0: "nnnnnnnns"}),
+        ("ooooooooo", ["nnnnnnnno", "mnnnnnnno"], {512: "nnnnnnns"}),
+        ("ooooooszo", ["nnnnnnszo"], {0: "nnnnnns", 4096: "s"}),
+    ],
+    ids=["unchanged", "a sector", "on one leg", "legs differ", "partly the same as before"],
+)
+def test_an_overwritten_sector_is_never_taken_from_the_source(
+    listed: str, legs: list[str], expected: dict[int, str]
+) -> None:
+    source = ExtentData(parts=((0, sectors("s" * 9)),), end=9 * 512)
+    shown = [(((0, digests_of(sectors(listed))),), [(0, sectors(each))]) for each in legs]
+    assert dict(with_overwrites(source, shown).parts) == {
+        n: sectors(s) for n, s in expected.items()
+    }

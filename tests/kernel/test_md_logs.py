@@ -1,6 +1,7 @@
 """Tests the bad block log on a leg's image, and how md's attributes show it."""
 
 import errno
+import itertools
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -10,12 +11,21 @@ from tests.kernel.device_fixtures import CAPTURED
 from vastskyd.kernel import direct_io, sysfs
 from vastskyd.kernel.devicemapper import active_table
 from vastskyd.kernel.devicemapper.ioctl import Target
-from vastskyd.kernel.md import attributes, bad_blocks, stored_log, superblock
+from vastskyd.kernel.md import (
+    attributes,
+    bad_blocks,
+    block_lists,
+    log_entries,
+    stored_log,
+    superblock,
+)
 from vastskyd.model.device_names import LegName, MaskName
 from vastskyd.model.errors import DeviceError
 from vastskyd.model.ids import ExtentId, VolumeId
+from vastskyd.model.ondisk.sector_digests import digests_of, listed_ranges
 from vastskyd.model.protocol.peer_requests import StoredLog
 from vastskyd.model.units import MIB
+from vastskyd.ports.md import LOST_MARKER
 
 LOG, LOST = 12288, 5 * MIB
 VOLUME = VolumeId("0" * 24)
@@ -63,6 +73,66 @@ def test_a_sector_stays_logged_if_the_legs_differ(
     monkeypatch.setattr(direct_io, "read", lambda of, at, n, **_: bytes(images[of][at : at + n]))
     bad_blocks.prepare(("leg", "other"))
     assert prepared(leg) == entry(LOST, 16)
+
+
+def list_logged(leg: bytearray, *ranges: tuple[int, int]) -> None:
+    """Logs and lists the ranges, as for a returning leg."""
+    leg[LOG : LOG + 4096] = log_entries.encoded(ranges).ljust(4096, b"\xff")
+    listed = tuple((start, digests_of(leg[start:end])) for start, end in ranges)
+    block_lists.write("leg", bytes(leg[4096:8192]), listed)
+
+
+def test_a_listed_sector_is_overwritten_once_its_digest_differs(leg: bytearray) -> None:
+    list_logged(leg, *((LOST + n * 8192, LOST + n * 8192 + 1024) for n in range(100)))
+    before = prepared(leg)
+    leg[LOST + 99 * 8192] = 1
+    assert prepared(leg) == before[:-8] + entry(LOST + 99 * 8192 + 512, 1)
+
+
+def test_a_sector_that_is_logged_again_is_no_longer_listed(leg: bytearray) -> None:
+    list_logged(leg, (LOST, LOST + 8192))
+    leg[LOST] = 1
+    prepared(leg)
+    leg[LOG : LOG + 8] = entry(LOST, 16)
+    assert prepared(leg) == entry(LOST, 16)
+    assert listed_ranges(bad_blocks.read_list("leg")) == ((LOST + 512, LOST + 8192),)
+
+
+@pytest.mark.parametrize("at", [MIB + 16, MIB + 8192, MIB + 8195, MIB + 8196, MIB + 8220])
+def test_a_damaged_or_foreign_list_shows_no_overwrite(leg: bytearray, at: int) -> None:
+    list_logged(leg, (LOST, LOST + 8192))
+    leg[at] ^= 0x80
+    assert prepared(leg) == entry(LOST, 16)
+    assert bad_blocks.read_list("leg") == ()
+
+
+def test_an_overwrite_on_which_the_legs_differ_is_left_to_a_salvage(
+    leg: bytearray, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    list_logged(leg, (LOST, LOST + 8192))
+    leg[LOST] = 1
+    images = {"leg": leg, "other": bytes(len(leg))}
+    monkeypatch.setattr(direct_io, "read", lambda of, at, n, **_: bytes(images[of][at : at + n]))
+    bad_blocks.prepare(("leg", "other"))
+    assert prepared(leg) == entry(LOST, 16)
+    assert bad_blocks.read_list("leg") == ((LOST, digests_of(bytes(8192))),)
+
+
+def test_a_slow_leg_does_not_delay_the_assembly(
+    leg: bytearray, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    list_logged(leg, *((LOST + n * 8192, LOST + n * 8192 + 512) for n in range(3)))
+    leg[LOST:] = b"n" * MIB
+    monkeypatch.setattr("time.monotonic", itertools.count(0, 2).__next__)
+    assert prepared(leg) == entry(LOST + 8192, 1) + entry(LOST + 16384, 1)
+    assert prepared(leg) == entry(LOST + 16384, 1)
+
+
+def test_all_sectors_are_marked_in_steps(leg: bytearray) -> None:
+    ranges = tuple((LOST + n * 8192, LOST + n * 8192 + 4096) for n in range(100))
+    assert (rest := bad_blocks.write_markers("leg", ranges)) == ranges[64][0]
+    assert bad_blocks.write_markers("leg", ranges, rest) is None
+    assert leg[LOST:].count(LOST_MARKER) == 800
 
 
 def test_a_former_target_is_recognized_on_its_disk(
@@ -157,6 +227,16 @@ def test_a_leg_is_needed_for_a_block_that_the_other_masks(
     show(a=(f"{state},write_error,want_replacement", "9000 8"), b=("in_sync", ""))
     tables[MaskName.of(leg_name("b")).dm_name()] = [Target(masked, 8, "delay", "")]
     assert attributes.members_of("md1") == {"a": expected, "b": "in-sync"}
+
+
+def test_only_sectors_that_stay_logged_stay_listed(leg: bytearray) -> None:
+    show(a=("in_sync", f"{LOST // 512} 8"))
+    bad_blocks.write_list("md1", "a", ((LOST, digests_of(bytes(8192))),))
+    assert listed_ranges(bad_blocks.read_list("leg")) == ((LOST, LOST + 4096),)
+    show(a=("in_sync", f"{LOST // 512} 1"))
+    bad_blocks.store("md1")
+    assert listed_ranges(bad_blocks.read_list("leg")) == ((LOST, LOST + 512),)
+    assert leg[bad_blocks.MARKED_AT :].startswith(bytes(512)), "its old copies stay usable"
 
 
 def test_a_leg_that_gets_no_log_is_reported(

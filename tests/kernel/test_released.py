@@ -89,6 +89,14 @@ def test_an_overwritten_marker_leaves_the_logs(version: str) -> None:
     assert logs_at_assembly(legs) == [(SECTOR,), (SECTOR,)]
 
 
+@pytest.mark.parametrize("version", ["unreleased"])
+def test_a_list_of_digests_shows_an_overwrite(version: str) -> None:
+    legs = {"returned": bytearray(unpack(sample(version, "block_lists")["legs"]["returned"]))}
+    assert logs_at_assembly(legs) == [(BLOCK, SECTOR)]
+    legs["returned"][slice(*BLOCK)] = b"n" * 4096
+    assert logs_at_assembly(legs) == [(SECTOR,)]
+
+
 @since(5)
 def test_masks_keep_their_names(version: str) -> None:
     assert mask_names() == sample(version, "bad_blocks")["names"]

@@ -323,39 +323,6 @@ async def test_a_reboot_does_not_undo_an_overwrite_that_the_holder_missed(
     await returns(cluster, "h2")
 
 
-@LONG
-@pytest.mark.regression
-@pytest.mark.parametrize(("crash_after_s", "lost"), [(0, {BAD}), (6, set())], ids=["soon", "later"])
-@simulated(apart)
-async def test_a_crash_can_lose_an_overwrite_that_only_a_returned_leg_took(
-    cluster: SimCluster, crash_after_s: float, lost: set[int]
-) -> None:
-    """A known issue. Without a marker, the new data looks like the garbage of the resync."""
-    (holder, returning), world = await replicas(cluster), cluster.world
-    await cluster.detach()
-    await cluster.attach("v", "h2")
-    world.power_cut(returning.disk.node)
-    assert await cluster.checker.write("h2", "v", BAD)
-    holder.damage(BAD)
-    cluster.power_on(returning.disk.node)
-    await is_lost(cluster)
-    await cluster.until("it is in sync", 200, cluster.redundant)
-    world.power_cut(holder.disk.node)
-    for number in (0, 1, BAD):
-        await asyncio.sleep(1)
-        assert await cluster.checker.write("h2", "v", number)
-    await asyncio.sleep(crash_after_s)
-    world.power_cut("h2")
-    holder.media.unreadable.clear()  # its stale block must not return
-    for host in (holder.disk.node, "h2"):
-        cluster.power_on(host)
-    await asyncio.sleep(60)
-    assert await unreadable(cluster, "h2") == lost
-    assert {each.offset_bytes // MIB for each in cluster.state_of("v").lost_ranges} == lost
-    assert await cluster.checker.write("h2", "v", BAD)
-    await returns(cluster, "h2")
-
-
 @simulated(one_host)
 async def test_a_failed_write_that_was_never_reported_costs_nothing(cluster: SimCluster) -> None:
     legs = await replicas(cluster)

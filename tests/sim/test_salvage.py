@@ -18,6 +18,7 @@ from vastskyd.model.errors import BusyError, ConflictError, DeniedError
 from vastskyd.model.protocol.peer_requests import RewriteExtent
 from vastskyd.model.times import shown_time
 from vastskyd.model.units import MIB
+from vastskyd.simulator.kernel import raid1
 
 BAD = 2
 LONG = pytest.mark.long
@@ -154,13 +155,15 @@ async def move_away(cluster: SimCluster, leg: Replica) -> None:
 
 @LONG
 @simulated(apart)
-async def test_the_target_of_the_rebuild_is_no_source(cluster: SimCluster) -> None:
+async def test_the_target_of_the_rebuild_is_no_source(
+    cluster: SimCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(raid1, "_MARKER", b"g" * 512)  # md's garbage, where marking has failed
     last, _ = await keep_a_leg(cluster, BAD)
     await rebuilt_with_loss(cluster)
     await cluster.ask(requests.DiscardKeptLegs(volume="v"))
     (extent,) = set(cluster.state_of("v").segments[0].in_sync()) - {last.extent.id}
     target = Replica(cluster, cluster.state().extents[extent])
-    target.media.data[data_grain(target.extent) + BAD] = 999  # as beyond its first 64 blocks
     assert "was rebuilt without" in (await salvage(cluster, target)).hint
     await move_away(cluster, target)
     for source in (None, target):

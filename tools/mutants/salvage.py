@@ -20,6 +20,14 @@ MUTANTS = (
         _SIM + "a_loss_without_holders_is_copied_from_a_chosen_leg[True]",
     ),
     mutant(
+        "salvage-overwritten-block",
+        "a salvage undoes a write whose entry has stayed in the log",
+        "vastskyd/head/bad_blocks/salvages.py",
+        ("partial(self._fetch_logged, ", "partial(self._fetch, "),
+        "tests/sim/test_overwritten_blocks.py"
+        "::test_a_salvage_keeps_an_overwrite_that_a_full_log_hides[16]",
+    ),
+    mutant(
         "salvage-newer-write",
         "a salvage overwrites a readable sector",
         "vastskyd/kernel/devicemapper/rewrites.py",

@@ -87,7 +87,7 @@ MUTANTS = (
         "sectors-trusted-although-different",
         "a block that was logged again returns stale data",
         "vastskyd/kernel/md/bad_blocks.py",
-        ("for leg in legs}) == 1", "for leg in legs}) >= 1"),
+        ("for each in contents}) == 1", "for each in contents}) >= 1"),
         _LOGS + "a_sector_stays_logged_if_the_legs_differ",
     ),
     mutant(
@@ -126,17 +126,25 @@ MUTANTS = (
         _LOST + "a_teardown_records_no_bad_blocks[False]",
     ),
     mutant(
-        "sectors-not-marked",
+        "sectors-not-listed",
         "a crash undoes the overwriting of a lost block",
-        "vastskyd/head/bad_blocks/lost_blocks.py",
-        ("known.tries[extent] < _TRIES_MAX", "False"),
-        _LOST + "an_overwrite_survives_a_crash",
+        "vastskyd/head/bad_blocks/joins.py",
+        ("if may_read:", "if False:"),
+        "tests/sim/test_overwritten_blocks.py"
+        "::test_a_returned_leg_shows_an_overwrite_after_a_crash[True]",
+    ),
+    mutant(
+        "sectors-damaged-list",
+        "a damaged digest passes for an overwrite",
+        "vastskyd/kernel/md/block_lists.py",
+        (" and _checksum(block, runs) == checksum", ""),
+        _LOGS + "a_damaged_or_foreign_list_shows_no_overwrite",
     ),
     mutant(
         "sectors-trusted-without-marker",
         "a lost block returns whatever the disk holds",
         "vastskyd/kernel/md/bad_blocks.py",
-        ("intersection(logged, marked)", "logged"),
+        ("intersection(found.marked, found.logged)", "found.logged"),
         _LOGS + "only_a_marked_sector_can_count_as_overwritten",
     ),
     mutant(

@@ -7,6 +7,7 @@ from typing import Protocol
 import msgspec
 
 from vastskyd.model.ids import VolumeId
+from vastskyd.model.ondisk.sector_digests import Digests
 from vastskyd.model.ranges import Range
 
 LOST_MARKER = b"VASTSKY LOST    "
@@ -276,9 +277,16 @@ class Md(Protocol):
         Also protects the targets if `may_skip`, and makes md forget the write errors of the
         members with these names."""
 
-    async def mark_bad_blocks(self, device: str, leg: str) -> None:
-        """Fills a rebuilt leg's bad blocks with a marker, by which `assemble` recognizes those that
-        were overwritten before a crash. Use it only while hold_writes holds the whole array."""
+    async def mark_bad_blocks(self, device: str, leg: str, start: int) -> int | None:
+        """Fills some of a rebuilt leg's bad blocks with a marker, from the offset `start` on.
+        Returns where the rest begins, if any. hold_writes must hold the whole array meanwhile."""
+
+    async def list_bad_blocks(self, device: str, leg: str, listed: Digests) -> None:
+        """Stores the digests of a member's bad blocks on it, by which `assemble` recognizes those
+        that were overwritten. It does not wait for the array or its other legs."""
+
+    async def listed_bad_blocks(self, leg: str) -> Digests:
+        """Returns those digests, for the blocks that have been logged ever since."""
 
     async def suspend_users(self, device: str) -> None:
         """Suspends the device-mapper devices above a raid1 array, and waits for their I/O. They

@@ -57,6 +57,10 @@ def main(output: Path, programs: Path, scratch: Path) -> None:
 
         samples["faults"]["pair"] = pair.export(scratch / "pair")
         samples["group_target"] = backup_target.export_group(scratch / "group", programs)
+    if LEVEL > 8:
+        from . import block_lists  # noqa: PLC0415 - not in 0.10.0
+
+        samples["block_lists"] = block_lists.export()
     output.mkdir(parents=True)
     for name, sample in samples.items():
         (output / f"{name}.json").write_text(to_json(sample) + "\n")

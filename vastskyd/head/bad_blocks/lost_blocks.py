@@ -3,7 +3,6 @@
 import asyncio
 import logging
 import math
-from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from functools import partial
@@ -11,15 +10,14 @@ from functools import partial
 from msgspec.structs import replace
 
 from vastskyd.head.planning.lost_blocks import common, gaps, lost_ranges, needlessly_protected
-from vastskyd.head.planning.observed import ObservedDevices, kernel_name
+from vastskyd.head.planning.observed import ObservedDevices
 from vastskyd.model.cluster.lost_ranges import IN_POOL, IN_VOLUME, LOST_RANGES_MAX, Located
-from vastskyd.model.cluster.records import Layout, LegState
+from vastskyd.model.cluster.records import Layout
 from vastskyd.model.device_names import PoolName
 from vastskyd.model.ids import ExtentId, VolumeId
 from vastskyd.model.ranges import Range
-from vastskyd.model.segment_layout import guarded_length
 from vastskyd.model.state.desired_state import SegmentSpec, VolumeSpec
-from vastskyd.model.state.reported_state import LegCondition, SegmentStatus, VolumeStatus
+from vastskyd.model.state.reported_state import SegmentStatus, VolumeStatus
 from vastskyd.ports.host import Clock, Kernel
 from vastskyd.ports.md import MdArray
 from vastskyd.ports.tasks import cancel_all
@@ -29,7 +27,6 @@ log = logging.getLogger(__name__)
 
 # md gets this long to rewrite a block that another leg has.
 DAMAGED_AFTER_S = 30.0
-_TRIES_MAX = 3
 # Discards and writes change a pool's mappings. Reading them may take a small share of the time.
 _LOCATE_AGAIN_S, _LOCATE_PAUSE_FACTOR = 30.0, 50
 
@@ -38,11 +35,10 @@ _Starter = Callable[[str, Callable[[], Awaitable[None]]], None]
 
 @dataclass
 class _Known:
-    """A volume's `stored` logs by array, the attempts to mark its legs, and since when they are
-    `lacking` blocks. `located` answers `asked` until `expires_s`, and is None before that."""
+    """A volume's `stored` logs by array, and since when its legs are `lacking` blocks. `located`
+    answers `asked` until `expires_s`, and is None before that."""
 
     stored: dict[str, Mapping[str, tuple[Range, ...]]] = field(default_factory=dict)
-    tries: Counter[ExtentId] = field(default_factory=Counter)
     lacking: dict[ExtentId, float] = field(default_factory=dict)
     asked: object = None
     located: tuple[Located, ...] | None = None
@@ -51,22 +47,19 @@ class _Known:
 
 
 class LostBlocks:
-    """`start` runs work in the background. `run_alone` is that of the Scrubber, and `confirmed`
-    that of BlockRecovery."""
+    """`start` runs work in the background. `confirmed` is that of BlockRecovery."""
 
     def __init__(
         self,
         kernel: Kernel,
         clock: Clock,
         start: _Starter,
-        run_alone: _Starter,
         confirmed: Callable[[VolumeId], set[ExtentId]],
         changed: Callable[[str], None],
     ) -> None:
         self._kernel = kernel
         self._clock = clock
         self._start = start
-        self._run_alone = run_alone
         self._confirmed = confirmed
         self._changed = changed
         self._known: dict[VolumeId, _Known] = {}
@@ -117,30 +110,11 @@ class LostBlocks:
                 or extent in final
             ):
                 legs[extent] = replace(legs[extent], damaged=True)
-            is_rebuilt = leg.state is LegState.REBUILDING  # a returning leg may still have the data
-            if not (is_rebuilt and legs[extent].condition is LegCondition.ACTIVE):
-                known.tries.pop(extent, None)
-                continue
-            device = observed.legs[extent].device
-            if kernel_name(device) in array.bad_blocks and known.tries[extent] < _TRIES_MAX:
-                legs[extent] = replace(legs[extent], condition=LegCondition.RECOVERING)
-                mark = partial(self._mark, known, spec, array.device, extent, device)
-                self._run_alone(array.device, mark)
         return replace(status, legs=tuple(legs.values()), has_gaps=bool(lost))
 
     async def _store(self, known: _Known, array: MdArray, release: tuple[str, ...]) -> None:
         known.stored[array.uuid] = array.bad_blocks  # one attempt: md stores them later anyway
         await self._kernel.md.store_bad_blocks(array.device, release)
-
-    async def _mark(
-        self, known: _Known, spec: SegmentSpec, array: str, extent: ExtentId, leg: str
-    ) -> None:
-        try:
-            await self._kernel.md.hold_writes(array, 0, guarded_length(spec.length_bytes))
-            await self._kernel.md.mark_bad_blocks(array, leg)
-            known.tries[extent] = _TRIES_MAX
-        finally:
-            known.tries[extent] += 1
 
     def _lost(
         self, known: _Known, spec: VolumeSpec, observed: ObservedDevices

@@ -19,17 +19,20 @@ from vastskyd.head.planning.salvage import (
     pieces,
     unreplicated,
     untrusted,
+    with_overwrites,
 )
 from vastskyd.model.cluster.lost_ranges import SalvageOrder, SalvageStatus
-from vastskyd.model.cluster.records import Layout
+from vastskyd.model.cluster.records import Layout, LegState
 from vastskyd.model.errors import DeviceError, NotFoundError
 from vastskyd.model.ids import ExtentId, VolumeId
+from vastskyd.model.ondisk.sector_digests import Digests, listed_ranges
 from vastskyd.model.protocol.peer_requests import ExtentData, StoredLog
 from vastskyd.model.ranges import Range, difference, intersection, merged, total_bytes
 from vastskyd.model.state.desired_state import ExtentSource, VolumeSpec
 from vastskyd.model.state.reported_state import VolumeStatus
 from vastskyd.model.units import MIB, format_size
 from vastskyd.ports.host import Clock
+from vastskyd.ports.md import Md, Part
 from vastskyd.ports.tasks import cancel_all
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 
@@ -45,9 +48,14 @@ class Salvages:
     """`recover` is BlockRecovery.salvage. `changed` is called with a volume after progress."""
 
     def __init__(
-        self, reader: ExtentReader, recover: _Recover, clock: Clock, changed: Callable[[str], None]
+        self,
+        md: Md,
+        reader: ExtentReader,
+        recover: _Recover,
+        clock: Clock,
+        changed: Callable[[str], None],
     ) -> None:
-        self._new_run = partial(_Run, reader, recover, clock, changed)
+        self._new_run = partial(_Run, md, reader, recover, clock, changed)
         self._changed = changed
         self._runs: dict[VolumeId, _Run] = {}
 
@@ -83,6 +91,7 @@ class _Run:
 
     def __init__(
         self,
+        md: Md,
         reader: ExtentReader,
         recover: _Recover,
         clock: Clock,
@@ -92,12 +101,13 @@ class _Run:
         status: VolumeStatus,
         seen: ObservedDevices,
     ) -> None:
-        self._reader, self._recover, self._clock = reader, recover, clock
+        self._md, self._reader, self._recover, self._clock = md, reader, recover, clock
         self._changed = partial(changed, spec.id)
         self.order, self.spec, self.status, self.seen = order, spec, status, seen
         self.progress = SalvageStatus(job=order.job, began_s=clock.monotonic_s())
         self.was_done = False
         self._logs: dict[ExtentId, StoredLog] = {}
+        self._lists: dict[ExtentId, Digests] = {}
         self.task = asyncio.create_task(self._run(), name=f"salvage {spec.id}")
 
     def _report(self, **changes: object) -> None:
@@ -139,7 +149,7 @@ class _Run:
             array = self.seen.array(self.spec.id, self.spec.segments[index])
             if array is not None and array.bad_blocks:
                 count = await self._recover(
-                    self.spec.id, index, partial(self._fetch, index, source)
+                    self.spec.id, index, partial(self._fetch_logged, index, source)
                 )
                 self._report(copied_bytes=self.progress.copied_bytes + count)
 
@@ -174,6 +184,32 @@ class _Run:
             for first, last in difference((start, end), [(at, at + len(content))], holes)
         )
         return replace(found, parts=tuple(parts))
+
+    async def _fetch_logged(self, index: int, extent: ExtentId, start: int, end: int) -> ExtentData:
+        """Like `_fetch`. A block can stay logged after an overwrite, which must not be undone."""
+        found = await self._fetch(index, extent, start, end)
+        states = (LegState.IN_SYNC, LegState.JOINING)
+        legs = [leg.extent for leg in self.spec.segments[index].legs if leg.state in states]
+        return with_overwrites(
+            found, [await self._read_listed(index, leg, (start, found.end)) for leg in legs]
+        )
+
+    async def _read_listed(
+        self, index: int, leg: ExtentId, area: Range
+    ) -> tuple[Digests, list[Part]]:
+        """Returns an in-sync leg's digests, and the listed sectors of the area as they are now."""
+        if leg not in self._lists:
+            if (seen := self.seen.leg(leg, self.spec.epoch)) is None:
+                raise NotFoundError(f"its replica {leg} is not connected")
+            self._lists[leg] = await self._md.listed_bad_blocks(seen.device)
+        parts: list[Part] = []
+        for start, end in intersection((area,), listed_ranges(self._lists[leg])):
+            at = start
+            while at < end:
+                found = await self._reader.read(self.spec, self._located(index, leg), at, end)
+                parts += found.parts
+                at = found.end
+        return self._lists[leg], parts
 
     async def _repair_disk(self, index: int, leg: ExtentSource) -> None:
         area = data_area(self.spec.segments[index])

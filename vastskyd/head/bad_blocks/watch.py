@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable
 
 from vastskyd.head.bad_blocks.block_recovery import BlockRecovery
 from vastskyd.head.bad_blocks.extent_reader import ExtentReader
+from vastskyd.head.bad_blocks.joins import Joins
 from vastskyd.head.bad_blocks.lost_blocks import LostBlocks
 from vastskyd.head.bad_blocks.salvages import Salvages
 from vastskyd.head.legs.masks import Masks
@@ -35,14 +36,18 @@ class BadBlockWatch:
     ) -> None:
         self._reader = ExtentReader(peers, clock)
         self.recovery = BlockRecovery(kernel.md, self._reader, clock, masks, start, changed)
-        self._salvages = Salvages(self._reader, self.recovery.salvage, clock, changed)
-        self._lost = LostBlocks(kernel, clock, start, run_alone, self.recovery.confirmed, changed)
+        self._salvages = Salvages(kernel.md, self._reader, self.recovery.salvage, clock, changed)
+        confirmed = self.recovery.confirmed
+        self._lost = LostBlocks(kernel, clock, start, confirmed, changed)
+        self._joins = Joins(kernel.md, self._reader, clock, run_alone, confirmed, changed)
 
     async def stop(self) -> None:
-        await asyncio.gather(self._lost.stop(), self.recovery.stop(), self._salvages.stop())
+        parts = (self._lost, self._joins, self.recovery, self._salvages)
+        await asyncio.gather(*(each.stop() for each in parts))
 
     def forget(self, volume: VolumeId) -> None:
         self._lost.forget(volume)
+        self._joins.forget(volume)
         self.recovery.forget(volume)
         self._salvages.forget(volume)
 
@@ -60,4 +65,4 @@ class BadBlockWatch:
         """Starts the work on the volume's logs and its salvage, and returns its status with the
         holders, the lost ranges and the progress."""
         status = self._lost.look(spec, self.recovery.with_holders(status), observed)
-        return self._salvages.look(spec, status, observed)
+        return self._salvages.look(spec, self._joins.look(spec, status, observed), observed)

@@ -1,15 +1,21 @@
 """Decides which blocks a salvage may read from a replica, and which it may overwrite on a disk."""
 
+from collections import defaultdict
 from collections.abc import Iterable, Iterator
 
+from msgspec.structs import replace
+
+from vastskyd.head.planning.block_compare import BLOCK_BYTES
 from vastskyd.model.cluster.records import Layout, LegState
 from vastskyd.model.ids import ExtentId
-from vastskyd.model.protocol.peer_requests import READ_MAX_BYTES, StoredLog
-from vastskyd.model.ranges import Range
+from vastskyd.model.ondisk.sector_digests import Digests, overwritten
+from vastskyd.model.protocol.peer_requests import READ_MAX_BYTES, ExtentData, StoredLog
+from vastskyd.model.ranges import Range, merged
 from vastskyd.model.segment_layout import guarded_length
 from vastskyd.model.state.desired_state import SegmentSpec
 from vastskyd.model.state.reported_state import LegCondition, SegmentStatus
-from vastskyd.model.units import MD_DATA_OFFSET_BYTES, align_down
+from vastskyd.model.units import MD_DATA_OFFSET_BYTES, SECTOR_BYTES, align_down
+from vastskyd.ports.md import LOST_MARKER, Part
 
 
 def data_area(segment: SegmentSpec) -> Range:
@@ -28,6 +34,40 @@ def untrusted(
         return ()
     is_member = any(leg.extent == source for leg in segment.legs)  # its stored log may be outdated
     return (data_area(segment),) if is_member or log.ranges is None else log.ranges
+
+
+def with_overwrites(
+    found: ExtentData, legs: Iterable[tuple[Digests, Iterable[Part]]]
+) -> ExtentData:
+    """Returns a source's data, but that of the in-sync `legs` where they show an overwrite.
+
+    The write may also have covered the unchanged sectors of such a block, so these are copied only
+    if the leg has the same there. Sectors with several candidates stay lost.
+    """
+    older, newer = _sectors(found.parts), defaultdict[int, set[bytes]](set)
+    for listed, parts in legs:
+        own = _sectors(parts := tuple(parts))
+        changed = (each for at, content in parts for each in overwritten(listed, at, content))
+        sectors = {at for start, end in changed for at in range(start, end, SECTOR_BYTES)}
+        blocks = {align_down(at, BLOCK_BYTES) for at in sectors}
+        for at, content in own.items():
+            is_near = align_down(at, BLOCK_BYTES) in blocks and not content.startswith(LOST_MARKER)
+            if at in sectors:
+                newer[at].add(content)
+            if (at in sectors or is_near) and older.get(at) != content:
+                older.pop(at, None)
+    chosen = older | {at: each.pop() for at, each in newer.items() if len(each) == 1}
+    runs = merged((at, at + SECTOR_BYTES) for at in chosen)
+    joined = ((at, b"".join(chosen[n] for n in range(at, end, SECTOR_BYTES))) for at, end in runs)
+    return replace(found, parts=tuple(joined))
+
+
+def _sectors(parts: Iterable[Part]) -> dict[int, bytes]:
+    return {
+        start + at: content[at : at + SECTOR_BYTES]
+        for start, content in parts
+        for at in range(0, len(content), SECTOR_BYTES)
+    }
 
 
 def only_leg(segment: SegmentSpec) -> ExtentId | None:

@@ -1,26 +1,33 @@
 """Maintains the bad block logs of raid1 legs, in which md lists the sectors that a leg lacks.
 
 md clears an entry when its sectors are overwritten, but acknowledges the write before it has stored
-that (drivers/md/md.c, rdev_clear_badblocks). After a crash, the block would fail again. A rebuilt
-leg therefore gets a marker in its logged sectors, and then a list of those. A listed sector that
-has lost its marker, and is equal on all legs, was overwritten. It leaves the logs before the next
-assembly. If the legs differ, md may have logged it again, after a write that this leg has missed.
+that (drivers/md/md.c, rdev_clear_badblocks). After a crash, the block would fail again. A joining
+leg therefore gets a list of its logged sectors with their digests. A listed sector that has another
+digest, and is equal on all legs, was overwritten. It leaves the logs before the next assembly. If
+the legs differ, md may have logged it again, after a write that this leg has missed.
 
 Ranges are in bytes of the leg. These functions may sleep in the kernel, so run them through
 kernel/call_client.py.
 """
 
 import mmap
-import struct
+import time
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from itertools import islice, takewhile
+from itertools import islice
 from typing import NamedTuple
 
 from vastskyd.kernel import direct_io, sysfs
 from vastskyd.kernel.direct_io import BLOCK_BYTES
-from vastskyd.kernel.md import attributes, scrub, superblock
+from vastskyd.kernel.md import attributes, block_lists, log_entries, scrub, superblock
 from vastskyd.model.errors import DeviceError, NotFoundError
+from vastskyd.model.ondisk.sector_digests import (
+    Digests,
+    digests_of,
+    listed_ranges,
+    overwritten,
+    within,
+)
 from vastskyd.model.ranges import Range, intersection, merged, without_ranges
 from vastskyd.model.units import KIB, MD_DATA_OFFSET_BYTES, SECTOR_BYTES, align_down, align_up
 from vastskyd.ports.md import LOST_MARKER, MemberState
@@ -28,21 +35,19 @@ from vastskyd.ports.md import LOST_MARKER, MemberState
 _LOG_AT = MD_DATA_OFFSET_BYTES - 2 * BLOCK_BYTES
 _PAGE_LOG_AT = _LOG_AT - 64 * KIB
 MARKED_AT = MD_DATA_OFFSET_BYTES - BLOCK_BYTES
-# super_1_load in drivers/md/md.c, and BB_MAX_LEN
-_ENTRY = struct.Struct("<Q")
-_END = 2**64 - 1
-_LENGTH_BITS = 10
-_ENTRY_MAX_BYTES = 512 * SECTOR_BYTES
-# The volume's writes wait for this many writes of markers. `prepare` reads this many listed blocks.
+# The volume's writes wait for this many writes of markers. As many blocks are listed at MARKED_AT,
+# for a leg that gets no digests, and for heads of earlier releases.
 _MARKED_MAX = 64
-_MARKING_BYTES = 256 * KIB
+_PIECE_BYTES = 256 * KIB
+# An assembly leaves the listed sectors that it has not read within this time as they are.
+_COMPARING_S = 3.0
 
 
 class _Leg(NamedTuple):
     superblock: bytes
     logged: tuple[Range, ...]
     marked: tuple[Range, ...]
-    changed: tuple[Range, ...]
+    scope: block_lists.Scope
 
 
 def prepare(legs: tuple[str, ...]) -> bool:
@@ -53,17 +58,56 @@ def prepare(legs: tuple[str, ...]) -> bool:
         with suppress(DeviceError, NotFoundError):
             block = _read(leg, superblock.OFFSET_BYTES)
             if superblock.details(block) is not None and superblock.is_intact(block):
-                logged, marked = _logged(leg, block), _marked(leg, block)
-                changed = merged(_changed(leg, block, intersection(logged, marked)))
-                found[leg] = _Leg(block, logged, marked, changed)
+                found[leg] = _with_lists(leg, block, _logged(leg, block))
             else:
                 done += 1  # md does not accept it
-    healed = merged(_equal(legs, merged(r for each in found.values() for r in each.changed)))
+    changed, healed = _overwritten(legs, found)
     for leg, each in found.items():
         with suppress(DeviceError, NotFoundError):
-            _write_log(leg, each, without_ranges(each.logged, healed))
+            if _write_log(leg, each.superblock, logged := without_ranges(each.logged, healed)):
+                _narrow_lists(leg, each, logged, without_ranges(changed, healed))
             done += 1
     return done == len(legs)
+
+
+def _with_lists(leg: str, block: bytes, logged: tuple[Range, ...]) -> _Leg:
+    return _Leg(block, logged, _marked(leg, block), block_lists.read_scope(leg, block))
+
+
+def _narrow_lists(
+    leg: str, found: _Leg, logged: tuple[Range, ...], disputed: tuple[Range, ...] = ()
+) -> None:
+    """A sector whose entry has gone must leave the lists, because it may be logged again."""
+    if (scope := found.scope.narrowed(logged, disputed)) != found.scope:
+        block_lists.write_scope(leg, found.superblock, scope)
+    if (left := without_ranges(intersection(found.marked, logged), disputed)) != found.marked:
+        _write_marked(leg, found.superblock, left)
+
+
+def _listed(leg: str, found: _Leg, ranges: tuple[Range, ...]) -> Digests:
+    """Returns the digests in these ranges of the scope, and those of the other marked sectors."""
+    marked = without_ranges(intersection(found.marked, found.logged), found.scope.logged)
+    digest = digests_of(_marker(found.superblock)) if marked else b""
+    return (
+        *block_lists.read(leg, found.superblock, intersection(ranges, found.logged)),
+        *((start, digest * ((end - start) // SECTOR_BYTES)) for start, end in marked),
+    )
+
+
+def _overwritten(
+    legs: tuple[str, ...], found: dict[str, _Leg]
+) -> tuple[tuple[Range, ...], tuple[Range, ...]]:
+    """Returns the sectors that any leg shows as overwritten, and those of them that are equal."""
+    changed, equal, end_s = list[Range](), list[Range](), time.monotonic() + _COMPARING_S
+    for leg, each in found.items():
+        listed = _listed(leg, each, each.scope.undisputed)
+        for start, end in _pieces(without_ranges(listed_ranges(listed), changed), _PIECE_BYTES):
+            with suppress(DeviceError, NotFoundError):
+                if time.monotonic() < end_s:
+                    new = overwritten(listed, start, _read_sectors(leg, start, end))
+                    changed += new
+                    equal += _equal(legs, new)
+    return merged(changed), merged(equal)
 
 
 def fit_to_large_pages(legs: tuple[str, ...]) -> tuple[str, ...]:
@@ -76,8 +120,7 @@ def fit_to_large_pages(legs: tuple[str, ...]) -> tuple[str, ...]:
             if is_valid and superblock.log_place(block):
                 if _is_overwritten(leg, block):
                     continue
-                logged = _logged(leg, block)
-                _write_log(leg, _Leg(block, logged, (), ()), logged)
+                _write_log(leg, block, _logged(leg, block))
             usable.append(leg)
     return tuple(usable)
 
@@ -94,19 +137,18 @@ def _log_area(block: bytes, *, has_entries: bool) -> tuple[int, int]:
     return (_PAGE_LOG_AT, mmap.PAGESIZE) if has_entries else (_LOG_AT, BLOCK_BYTES)
 
 
-def _write_log(leg: str, found: _Leg, logged: tuple[Range, ...]) -> None:
-    block, _, marked, changed = found
+def _write_log(leg: str, block: bytes, logged: tuple[Range, ...]) -> bool:
+    """Returns whether the entries fit."""
     at, size = _log_area(block, has_entries=bool(logged))
-    if len(content := _encoded(logged)) > size:
-        return
+    if len(content := log_entries.encoded(logged)) > size:
+        return False
     # Even an empty log is written: md may store the superblock that refers to it first, and does
     # not accept a leg whose log has zeros.
     if _read_or_empty(leg, at, size) != (content := content.ljust(size, b"\xff")):
         direct_io.write(leg, at, content)
     if (new := superblock.with_log(block, at, size, has_entries=bool(logged))) != block:
         direct_io.write(leg, superblock.OFFSET_BYTES, new)
-    if (left := without_ranges(intersection(marked, logged), changed)) != marked:
-        _write_marked(leg, block, left)
+    return True
 
 
 def lacks_data(leg: str) -> bool:
@@ -149,51 +191,58 @@ def store(array: str, release: tuple[str, ...] = ()) -> None:
         set_state(array, member, "-failfast")
     for member, logged in logs.items():
         block = _read(leg := f"/dev/{member}", superblock.OFFSET_BYTES)
-        marked = _marked(leg, block)
-        if (left := intersection(marked, (*logged, *attributes.logged(array, member)))) != marked:
-            _write_marked(leg, block, left)
+        lists = _with_lists(leg, block, logged)
+        _narrow_lists(leg, lists, merged((*logged, *attributes.logged(array, member))))
 
 
-def mark(array: str, member: str) -> None:
-    """Marks the logged sectors of a member, while the array's writes are held."""
+def mark(array: str, member: str, start: int) -> int | None:
+    """Marks the next logged sectors of a member, while the array's writes are held."""
     with scrub.locked(f"/dev/{member}"):
         if not ((found := attributes.array(array)) and found.writes_held):
             raise DeviceError(f"the writes to {array} are not held")
-        write_markers(f"/dev/{member}", attributes.logged(array, member))
+        return write_markers(f"/dev/{member}", attributes.logged(array, member), start)
 
 
-def write_markers(leg: str, ranges: tuple[Range, ...]) -> None:
+def write_markers(leg: str, ranges: tuple[Range, ...], first: int = 0) -> int | None:
+    """Marks some sectors from `first` on, and returns where the rest begins."""
     block = _read(leg, superblock.OFFSET_BYTES)
-    for _, start, end in islice(_pieces(ranges, _MARKING_BYTES), _MARKED_MAX):
+    pieces = _pieces(without_ranges(ranges, [(0, first)]), _PIECE_BYTES)
+    for start, end in islice(pieces, _MARKED_MAX):
         at, last = align_down(start, BLOCK_BYTES), align_down(end, BLOCK_BYTES)
         before = _read(leg, at)[: start - at] if at < start else b""
         after = _read(leg, last)[end - last :] if last < end else b""
         direct_io.write(leg, at, before + _marker(block) * ((end - start) // SECTOR_BYTES) + after)
-    listed = islice(_pieces(ranges), _MARKED_MAX)
-    _write_marked(leg, block, merged((start, end) for _, start, end in listed))
+    if not first:
+        _write_marked(leg, block, merged(islice(_pieces(ranges, BLOCK_BYTES), _MARKED_MAX)))
+    return next((start for start, _ in pieces), None)
+
+
+def write_list(array: str, member: str, listed: Digests) -> None:
+    block = _read(leg := f"/dev/{member}", superblock.OFFSET_BYTES)
+    block_lists.write(leg, block, within(listed, attributes.logged(array, member)))
+    # A write may have cleared an entry meanwhile, and `store` may have missed this list.
+    _narrow_lists(leg, _with_lists(leg, block, ()), attributes.logged(array, member))
+
+
+def read_list(leg: str) -> Digests:
+    block = _read(leg, superblock.OFFSET_BYTES)
+    found = _with_lists(leg, block, _logged(leg, block))
+    return _listed(leg, found, found.scope.logged)
 
 
 def _equal(legs: tuple[str, ...], ranges: tuple[Range, ...]) -> Iterator[Range]:
-    for at, start, end in _pieces(ranges):
-        with suppress(DeviceError, NotFoundError):
-            if len({_read(leg, at)[start - at : end - at] for leg in legs}) == 1:
-                yield start, end
+    for start, end in ranges:
+        contents = {_read_sectors(leg, start, end) for leg in legs}
+        for at in range(0, end - start, SECTOR_BYTES):
+            if len({each[at : at + SECTOR_BYTES] for each in contents}) == 1:
+                yield start + at, start + at + SECTOR_BYTES
 
 
-def _changed(leg: str, block: bytes, marked: tuple[Range, ...]) -> Iterator[Range]:
-    for at, start, end in _pieces(marked):
-        with suppress(DeviceError):
-            content = _read(leg, at)
-            for sector in range(start, end, SECTOR_BYTES):
-                if not content.startswith(_marker(block), sector - at):
-                    yield sector, sector + SECTOR_BYTES
-
-
-def _pieces(ranges: Iterable[Range], size: int = BLOCK_BYTES) -> Iterator[tuple[int, int, int]]:
-    """Splits the ranges by blocks. Yields the block's offset, and the piece's start and end."""
+def _pieces(ranges: Iterable[Range], size: int) -> Iterator[Range]:
+    """Splits the ranges at the multiples of `size`."""
     for start, end in ranges:
         for at in range(align_down(start, size), end, size):
-            yield at, max(start, at), min(end, at + size)
+            yield max(start, at), min(end, at + size)
 
 
 def _marker(block: bytes) -> bytes:
@@ -203,13 +252,12 @@ def _marker(block: bytes) -> bytes:
 
 def _marked(leg: str, block: bytes) -> tuple[Range, ...]:
     content = _read_or_empty(leg, MARKED_AT)
-    return (
-        decoded(content[SECTOR_BYTES:][:SECTOR_BYTES]) if content.startswith(_marker(block)) else ()
-    )
+    entries = content[SECTOR_BYTES:][:SECTOR_BYTES]
+    return log_entries.decoded(entries) if content.startswith(_marker(block)) else ()
 
 
 def _write_marked(leg: str, block: bytes, ranges: tuple[Range, ...]) -> None:
-    content = _marker(block) + _encoded(ranges)[:SECTOR_BYTES]
+    content = _marker(block) + log_entries.encoded(ranges)[:SECTOR_BYTES]
     direct_io.write(leg, MARKED_AT, content.ljust(BLOCK_BYTES, b"\xff"))
 
 
@@ -217,12 +265,12 @@ def _logged(leg: str, block: bytes) -> tuple[Range, ...]:
     found = superblock.details(block)
     if found is None or found.log is None:
         return ()
-    return decoded(_stored(leg, block), found.log.shift)
+    return log_entries.decoded(_stored(leg, block), found.log.shift)
 
 
 def _is_overwritten(leg: str, block: bytes) -> bool:
     """Returns whether the bitmap has replaced the log's entries with zeros."""
-    return _stored(leg, block).startswith(bytes(_ENTRY.size))
+    return _stored(leg, block).startswith(bytes(log_entries.ENTRY.size))
 
 
 def _stored(leg: str, block: bytes) -> bytes:
@@ -235,18 +283,9 @@ def area_of(log: superblock.BadBlockLog) -> tuple[int, int]:
     return superblock.OFFSET_BYTES + log.offset_bytes, align_up(log.length_bytes or 1, BLOCK_BYTES)
 
 
-def decoded(content: bytes, shift: int = 0) -> tuple[Range, ...]:
-    words = takewhile(lambda word: word != _END, (word for (word,) in _ENTRY.iter_unpack(content)))
-    entries = (divmod(word, 1 << _LENGTH_BITS) for word in words)
-    return attributes.data_ranges((first << shift, count << shift) for first, count in entries)
-
-
-def _encoded(ranges: Iterable[Range]) -> bytes:
-    return b"".join(
-        _ENTRY.pack(((at << _LENGTH_BITS) + min(end - at, _ENTRY_MAX_BYTES)) // SECTOR_BYTES)
-        for start, end in ranges
-        for at in range(start, end, _ENTRY_MAX_BYTES)
-    )
+def _read_sectors(leg: str, start: int, end: int) -> bytes:
+    at = align_down(start, BLOCK_BYTES)
+    return _read(leg, at, align_up(end, BLOCK_BYTES) - at)[start - at : end - at]
 
 
 def _read_or_empty(leg: str, offset_bytes: int, size: int = BLOCK_BYTES) -> bytes:

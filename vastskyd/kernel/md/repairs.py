@@ -11,6 +11,7 @@ from vastskyd.kernel.md import (
 )
 from vastskyd.kernel.md.array_calls import CALL_TIMEOUT_S, READ_TIMEOUT_S, ArrayCalls
 from vastskyd.model.errors import BusyError
+from vastskyd.model.ondisk.sector_digests import Digests
 from vastskyd.model.ranges import Range
 from vastskyd.ports.md import Part
 
@@ -61,10 +62,21 @@ class Repairs(ArrayCalls):
         act = partial(bad_blocks.store, release=release)
         await self._scrub("log", f"store the bad blocks of {device}", device, act)
 
-    async def mark_bad_blocks(self, device: str, leg: str) -> None:
+    async def mark_bad_blocks(self, device: str, leg: str, start: int) -> int | None:
         member, what = os.path.basename(leg), f"mark the bad blocks of {leg}"
-        act = partial(bad_blocks.mark, os.path.basename(device), member)
-        await self._calls.call(act, CALL_TIMEOUT_S, what, exclusive_key=_repair_lane(member))
+        act = partial(bad_blocks.mark, os.path.basename(device), member, start)
+        return await self._calls.call(act, CALL_TIMEOUT_S, what, exclusive_key=_repair_lane(member))
+
+    async def list_bad_blocks(self, device: str, leg: str, listed: Digests) -> None:
+        act = partial(
+            bad_blocks.write_list, os.path.basename(device), os.path.basename(leg), listed
+        )
+        what = f"list the bad blocks of {leg}"
+        await self._calls.call(act, CALL_TIMEOUT_S, what, exclusive_key=what)
+
+    async def listed_bad_blocks(self, leg: str) -> Digests:
+        act, what = partial(bad_blocks.read_list, leg), f"read the list of bad blocks of {leg}"
+        return await self._calls.call(act, READ_TIMEOUT_S, what, exclusive_key=what)
 
     async def suspend_users(self, device: str) -> None:
         what = f"suspend the users of {device}"

@@ -2,7 +2,8 @@
 
 from vastskyd.kernel import direct_io
 from vastskyd.kernel.md import superblock
-from vastskyd.kernel.md.bad_blocks import MARKED_AT, area_of, decoded
+from vastskyd.kernel.md.bad_blocks import MARKED_AT, area_of
+from vastskyd.kernel.md.log_entries import decoded
 from vastskyd.model.protocol.peer_requests import StoredLog
 from vastskyd.ports.md import LOST_MARKER
 

@@ -198,7 +198,7 @@ class FakeArray(Block):
         return LegSuper(
             self.uuid, self.leg_bytes, self.copies, self.events, self.clean, member.number, roles,
             recovering, member.by_bitmap, member.write_mostly, self.level,
-            bad=member.bad, marked=member.marked & member.bad,
+            bad=member.bad, marked=member.marked & member.bad, listed=member.still_listed(),
         )  # fmt: skip
 
     def _super_write(self, member: Member, content: LegSuper) -> Bio:

@@ -28,6 +28,7 @@ class LegSuper:
     journal_failed: bool = False
     bad: frozenset[int] = frozenset()
     marked: frozenset[int] = frozenset()
+    listed: tuple[tuple[int, bytes], ...] = ()
 
 
 @dataclass(frozen=True)
@@ -47,6 +48,7 @@ class Member:
 
     `todo` holds the grains that it still lacks while RECOVERING, and `repairs` the writes to it
     that bypass md. `bad` are the grains in its bad block log, and `marked` those with a marker.
+    `listed` has the digests of grains that were logged when it joined.
     Writes leave out the bad grains of a `protected` member, as with md's flag write_error.
     A member that has `refused` a write also has its flag want_replacement.
     """
@@ -65,3 +67,7 @@ class Member:
     write_mostly: bool = False
     bad: frozenset[int] = frozenset()
     marked: frozenset[int] = frozenset()
+    listed: tuple[tuple[int, bytes], ...] = ()
+
+    def still_listed(self) -> tuple[tuple[int, bytes], ...]:
+        return tuple(each for each in self.listed if each[0] in self.bad)

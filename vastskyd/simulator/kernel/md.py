@@ -10,6 +10,7 @@ from vastskyd.kernel.md.arrays import MDADM_TIMEOUT_S
 from vastskyd.model.device_names import LegName
 from vastskyd.model.errors import BusyError, ConflictError, DeviceError, NotFoundError
 from vastskyd.model.ids import VolumeId
+from vastskyd.model.ondisk.sector_digests import Digests
 from vastskyd.model.ranges import Range
 from vastskyd.model.units import GRAIN_BYTES, KIB, MD_DATA_OFFSET_BYTES
 from vastskyd.ports.md import (
@@ -49,6 +50,7 @@ from vastskyd.simulator.kernel.parity import ParityArray
 from vastskyd.simulator.kernel.raid1 import (
     Raid1Array,
     bad_ranges,
+    listed_bad_blocks,
     reread,
 )
 
@@ -323,16 +325,26 @@ class FakeMd:
         async with self._door.step("md.store_bad_blocks"):
             array = self._raid1(device)
             for member in array.working():
+                member.listed = member.still_listed()
                 if member.state is not MemberState.IN_SYNC and _describe(array).may_skip():
                     member.protected = True
                 elif member.block.name in release:
                     member.protected = member.refused = False
             array.supers_changed()
 
-    async def mark_bad_blocks(self, device: str, leg: str) -> None:
+    async def mark_bad_blocks(self, device: str, leg: str, start: int) -> int | None:
         async with self._door.step("md.mark_bad_blocks"):
             array, member = self._raid1(device), self._member_of(leg)
-            await self._kernel.call(f"mark {leg}", array.mark(member), CALL_TIMEOUT_S)
+            return await self._kernel.call(f"mark {leg}", array.mark(member, start), CALL_TIMEOUT_S)
+
+    async def list_bad_blocks(self, device: str, leg: str, listed: Digests) -> None:
+        async with self._door.step("md.list_bad_blocks"):
+            work = self._raid1(device).write_list(self._member_of(leg), listed)
+            await self._kernel.call(f"list the bad blocks of {leg}", work, CALL_TIMEOUT_S)
+
+    async def listed_bad_blocks(self, leg: str) -> Digests:
+        async with self._door.step("md.listed_bad_blocks"):
+            return listed_bad_blocks(self._member_of(leg))
 
     async def suspend_users(self, device: str) -> None:
         await self._rewriting("suspend_users", device, rewrites.suspend_users)

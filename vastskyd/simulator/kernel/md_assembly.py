@@ -131,6 +131,7 @@ async def bind(
                 leg.block, leg.super.member, slots[leg.super.member], state,
                 by_bitmap=leg.super.by_bitmap, write_mostly=leg.super.write_mostly,
                 bad=bad, marked=bad & leg.super.marked,
+                listed=tuple(each for each in leg.super.listed if each[0] in bad),
             )
         )  # fmt: skip
     if len(array.in_sync()) < (array.data_legs if daemon is None else len(legs)):

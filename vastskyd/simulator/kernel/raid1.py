@@ -10,6 +10,7 @@ from contextlib import suppress
 
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.device_names import parse_array_uuid
+from vastskyd.model.ondisk.sector_digests import Digests, digests_of, within
 from vastskyd.model.ranges import Range, merged, without_ranges
 from vastskyd.model.units import GRAIN_BYTES, SECTOR_BYTES
 from vastskyd.ports.md import LOST_MARKER, MemberState, Part
@@ -30,6 +31,7 @@ BITMAP_GRAIN = 1
 _MARKER = LOST_MARKER.ljust(SECTOR_BYTES, b"\xff")
 _GARBAGE = (1 << 62) - 2
 _LOG_MAX = 512
+_MARKED_MAX = 16
 
 
 def bad_ranges(member: Member) -> tuple[Range, ...]:
@@ -46,17 +48,29 @@ def _masked(member: Member) -> tuple[Range, ...]:
     return next((table.masked for table in tables if isinstance(table, MaskTable)), ())
 
 
+def _listed(kernel: KernelState, leg: LegSuper | Member) -> dict[int, bytes]:
+    marker = digests_of(kernel.contents.of(_marker(kernel))) if leg.marked else b""
+    found = dict.fromkeys(leg.marked, marker) | dict(leg.listed)
+    return {grain: found[grain] for grain in sorted(leg.bad.intersection(found))}
+
+
+def listed_bad_blocks(member: Member) -> Digests:
+    found = _listed(member.block.kernel, member).items()
+    return tuple(((DATA_GRAIN + grain) * GRAIN_BYTES, digests) for grain, digests in found)
+
+
 async def overwritten(legs: list[tuple[Block, LegSuper]]) -> frozenset[int]:
     """Returns the grains that kernel/md/bad_blocks.py removes from the logs."""
     found = set()
-    for grain in sorted({grain for _, each in legs for grain in each.marked}):
-        read, marked = Bio(Op.READ, DATA_GRAIN + grain), (b for b, s in legs if grain in s.marked)
-        with suppress(IoError):
-            value = await next(marked).submit(read)
-            if value != _marker(legs[0][0].kernel) and {
-                await block.submit(read) for block, _ in legs
-            } == {value}:
-                found.add(grain)
+    for leg, its_super in legs:
+        for grain, digests in _listed(leg.kernel, its_super).items():
+            read = Bio(Op.READ, DATA_GRAIN + grain)
+            with suppress(IoError):
+                value = await leg.submit(read)
+                assert isinstance(value, int)
+                is_changed = digests_of(leg.kernel.contents.of(value)) != digests
+                if is_changed and {await block.submit(read) for block, _ in legs} == {value}:
+                    found.add(grain)
     return frozenset(found)
 
 
@@ -172,16 +186,30 @@ class Raid1Array(FakeArray):
                 return False
         return True
 
-    async def mark(self, member: Member) -> None:
+    async def mark(self, member: Member, start: int) -> int | None:
+        left = sorted(each for each in member.bad if (DATA_GRAIN + each) * GRAIN_BYTES >= start)
         member.repairs += 1
         try:
-            for grain in sorted(bad := member.bad):
+            for grain in left[:_MARKED_MAX]:
                 await member.block.submit(Bio(Op.WRITE, DATA_GRAIN + grain, _marker(self.kernel)))
         finally:
             member.repairs -= 1
-        member.marked = bad
+        if not start:
+            member.marked = frozenset(left[:_MARKED_MAX])
+            self.supers_changed()
+            await self.flush_supers()
+        return next(((DATA_GRAIN + each) * GRAIN_BYTES for each in left[_MARKED_MAX:]), None)
+
+    async def write_list(self, member: Member, listed: Digests) -> None:
+        """The simulation keeps the list in the superblock, but must not wait for other legs."""
+        await member.block.submit(Bio(Op.FLUSH, 0))
+        starts = {grain: (DATA_GRAIN + grain) * GRAIN_BYTES for grain in sorted(member.bad)}
+        member.listed = tuple(
+            (grain, digests)
+            for grain, at in starts.items()
+            for _, digests in within(listed, [(at, at + GRAIN_BYTES)])
+        )
         self.supers_changed()
-        await self.flush_supers()
 
     async def _leg_hole(self, grain: int, count: int) -> int:
         ahead = (bad - grain for member in self.members for bad in member.bad if bad >= grain)
