@@ -166,15 +166,15 @@ async def test_stall_during_maintenance_names_the_host(cluster: SimCluster) -> N
 @simulated(spacious)
 async def test_refusals_during_maintenance_name_the_host(cluster: SimCluster) -> None:
     await attach_idle(cluster, 3)
-    await cluster.create("two", 16 * MIB)
     await maintain(cluster)
+    await maintain(cluster, "s2")
     for request in (
         requests.GrowVolume(volume="v", size_bytes=48 * MIB),
         requests.CloneVolume(volume="v", name="w"),
         requests.CreateVolume(name="w", size_bytes=16 * MIB, copies=3),
         requests.CreateVolume(name="w", size_bytes=GIB, copies=3, thin=True),
     ):
-        with pytest.raises(NoSpaceError, match="s1 is in maintenance") as refused:
+        with pytest.raises(NoSpaceError, match="s1 and s2 are in maintenance") as refused:
             await cluster.ask(request)
         assert "node resume s1" in refused.value.hint
         assert "enrol" not in refused.value.hint

@@ -523,8 +523,8 @@ async def test_reassigned_loop_device_is_not_written_to(cluster: SimCluster) -> 
             block.media = other
     host.kernel.notify(disks=True)
     await asyncio.sleep(5)
-    with pytest.raises(NoSpaceError):
-        await cluster.create(copies=4)
+    await cluster.create(copies=4)
+    assert {len(segment.legs) for segment in cluster.state_of("v").segments} == {3}
     said = f"disk {ME}:/dev/disk/by-id/loop0 is missing"
     await cluster.until("it is said", 60, lambda: says(cluster, said))
     assert not other.is_member()

@@ -426,6 +426,9 @@ def _lacking_legs(context: PlanningContext, volume: Volume, segment: Segment) ->
     has = f"{segment_name(volume, segment)}: {count} {'legs' if segment.parity else 'copies'}"
     if segment.layout is None and (absent := absent_nodes(context)):
         return Health.DEGRADED, f"{has} while {describe_absences(context, absent)}"
+    if segment.layout is None and (lack := replacement_shortage(context, volume, segment.legs)):
+        fewer = f"`vastskyctl volume set {volume.name} --copies {len(segment.legs)}`"
+        return Health.DEGRADED, f"{has}; {lack}: enrol a disk, or run {fewer}"
     return Health.REBUILDING, has
 
 

@@ -1,8 +1,9 @@
 """Completes new volumes: makes them available, and records that a LUKS header was written."""
 
-from vastskyd.manager.rules.legs.copy_changes import described
+from vastskyd.manager.rules.legs.copy_changes import described, missing_copies_note
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import volume_status
+from vastskyd.manager.state.space.fewer_copies import drop_unprepared_legs
 from vastskyd.manager.state.space.new_segments import extent_bytes
 from vastskyd.manager.state.uses import use_status
 from vastskyd.model.cluster.disks import ExtentState
@@ -16,15 +17,18 @@ from vastskyd.model.units import format_size
 
 def finish_creations(context: PlanningContext) -> None:
     """Makes a new volume available when all its extents are ready, and ends its job."""
-    for volume in context.volumes():
-        if volume.state is not VolumeState.CREATING:
+    for each in context.volumes():
+        if each.state is not VolumeState.CREATING:
             continue
+        fewer = drop_unprepared_legs(context, each, each.segments)
+        volume = context.records.update(each, segments=fewer) if fewer else each
         legs = (leg for segment in volume.active_segments() for leg in segment.legs)
         extents = [context.records.extents.get(leg.extent) for leg in legs]
         if all(extent and extent.state is ExtentState.READY for extent in extents):
             context.records.update(volume, state=VolumeState.AVAILABLE)
             for job in context.running_jobs(JobKind.CREATE, subject=volume.id):
-                context.end_job(job, f"volume {volume.name} created{_parity_note(context, volume)}")
+                note = _parity_note(context, volume) or missing_copies_note(volume)
+                context.end_job(job, f"volume {volume.name} created{note}")
             message = f"volume {volume.name} is created"
             context.event(Severity.INFO, "volume-created", volume.id, message)
             for extension in context.extensions:

@@ -8,7 +8,7 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.services import how_to_detach
 from vastskyd.manager.state.space.new_segments import Placed, new_segments
 from vastskyd.manager.state.space.sector_sizes import common_sector_bytes
-from vastskyd.model.cluster.layouts import has_unsafe_transport
+from vastskyd.model.cluster.layouts import LAYOUTS, has_unsafe_transport
 from vastskyd.model.cluster.records import Transport, Volume, VolumeState
 from vastskyd.model.errors import BusyError, ConflictError, ExistsError
 
@@ -33,9 +33,11 @@ def new_volume(context: PlanningContext, settings: dict[str, Any], **fields: Any
 def add_volume(
     context: PlanningContext, volume: Volume, placed: Placed, metadata_bytes: int
 ) -> None:
-    """Records a new volume and its extents. Their placement may have reduced the number of legs."""
+    """Records a new volume and its extents. Parity keeps the number of legs that it was placed
+    with, whereas a mirror gets its missing ones later."""
+    copies = len(placed[0].extents) if LAYOUTS[volume.layout].parity_legs else volume.copies
     volume = msgspec.structs.replace(
-        volume, copies=len(placed[0].extents), sector_bytes=common_sector_bytes(context, placed)
+        volume, copies=copies, sector_bytes=common_sector_bytes(context, placed)
     )
     volume, segments = new_segments(context, volume, placed, metadata_bytes)
     context.records.update(volume, segments=segments)

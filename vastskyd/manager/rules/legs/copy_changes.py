@@ -26,6 +26,7 @@ from vastskyd.manager.state.leg_status import (
     recorded_legs,
     volume_status,
 )
+from vastskyd.manager.state.space.fewer_copies import fewest_copies
 from vastskyd.manager.state.space.geometry import with_own_layout
 from vastskyd.manager.state.space.leg_placement import (
     class_choices,
@@ -75,9 +76,29 @@ def change_copies(context: PlanningContext) -> None:
 
 def _end_if_changed(context: PlanningContext, job: Job) -> None:
     volume = context.job_volume(job)
-    if is_changed(context, volume):
+    if job.kind is not JobKind.CLONE:
+        if is_changed(context, volume):
+            context.end_job(job, _outcome(context, volume))
+    elif is_changed(context, volume) or _has_fewest_copies(volume):
         copied = f"volume {volume.name} is fully copied and no longer depends on its source"
-        context.end_job(job, copied if job.kind is JobKind.CLONE else _outcome(context, volume))
+        context.end_job(job, copied + missing_copies_note(volume))
+
+
+def _has_fewest_copies(volume: Volume) -> bool:
+    """Returns whether a clone lacks only legs that its job does not wait for."""
+    fewest = fewest_copies(volume)
+    return fewest < volume.copies and all(
+        not (each.layout or each.change) and len(each.in_sync()) >= fewest
+        for each in volume.segments
+    )
+
+
+def missing_copies_note(volume: Volume) -> str:
+    """Returns the end of a job's message if the volume was provisioned with fewer copies."""
+    copies = min(len(segment.legs) for segment in volume.segments)
+    if not fewest_copies(volume) <= copies < volume.copies:
+        return ""
+    return f"; it has only {copies} of {volume.copies} copies until a host can take another"
 
 
 def with_geometry(volume: Volume, copies: int, layout: Layout, *, auto_legs: bool) -> Volume:

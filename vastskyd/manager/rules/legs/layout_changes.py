@@ -19,9 +19,15 @@ from vastskyd.manager.state.clones import is_on_source
 from vastskyd.manager.state.context import PlanningContext, disk_name, placement_policy
 from vastskyd.manager.state.kept_legs import keep_last_copies
 from vastskyd.manager.state.leg_status import needs_migration, recorded_legs, volume_status
+from vastskyd.manager.state.space.fewer_copies import fewest_copies, find_reduction, is_absent
 from vastskyd.manager.state.space.geometry import with_own_layout
 from vastskyd.manager.state.space.leg_placement import class_choices, place_matching_leg
-from vastskyd.manager.state.space.new_segments import new_segment, release_legs, suitable
+from vastskyd.manager.state.space.new_segments import (
+    new_segment,
+    policy_for,
+    release_legs,
+    suitable,
+)
 from vastskyd.manager.state.space.placement import (
     PlacedExtent,
     PlacedSegment,
@@ -185,7 +191,7 @@ def _end(context: PlanningContext, volume_id: VolumeId, index: int, change: Layo
                 keep_last_copies(context, volume, segment, change.legs)
     elif (
         change.layout is not volume.layout
-        or len(change.legs) != volume.copies
+        or not _has_right_legs(context, volume, segment, change)
         # A single copy, such as a clone's source, is not safe there without the change either.
         or (copy_obstacle(context, volume) and volume.layout_of(segment) is not SINGLE_COPY)
         or any(
@@ -194,6 +200,24 @@ def _end(context: PlanningContext, volume_id: VolumeId, index: int, change: Layo
         )
     ):
         drop_change(context, volume, segment)
+
+
+def _fewest_legs(context: PlanningContext, volume: Volume, segment: Segment) -> int:
+    """A clone is a new volume, and does not wait for all hosts. Other segments have their own
+    copies meanwhile."""
+    is_clone = any(is_on_source(context, each) for each in segment.legs)
+    return fewest_copies(volume) if is_clone else volume.copies
+
+
+def _has_right_legs(
+    context: PlanningContext, volume: Volume, segment: Segment, change: LayoutChange
+) -> bool:
+    """Returns False if the number of new legs is wrong, or a clone can do without absent ones."""
+    fewest = _fewest_legs(context, volume, segment)
+    if not fewest <= len(change.legs) <= volume.copies:
+        return False
+    absent = sum(is_absent(context, leg) for leg in change.legs) if fewest < volume.copies else 0
+    return not absent or len(change.legs) - absent < fewest
 
 
 def _irreplaceable_legs(volume: Volume, change: LayoutChange) -> tuple[Leg, ...]:
@@ -335,6 +359,12 @@ def _places_in_class(
             context, volume, length_bytes, context.free_spaces(), others, context.failure_domain
         )
         if placed is None:
-            return None
+            break
         places.append(placed)
+    if len(places) < _fewest_legs(context, volume, segment):
+        return None
+    if len(places) < volume.copies:
+        spaces = suitable(context, volume, context.free_spaces())
+        if not find_reduction(context, policy_for(context, volume), spaces):
+            return None
     return PlacedSegment(segment.length_bytes, tuple(places))

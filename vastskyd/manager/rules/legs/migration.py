@@ -182,6 +182,7 @@ def outlook(context: PlanningContext, disk: Disk) -> str:
     shortages = host_shortages(context, (each for each in legs if each[0].id in ids))
     messages = [
         f"{shortage} for the legs of {', '.join(sorted(names))}, which continue to use it"
+        f" until you enrol a new disk, for example on {disk.node}"
         for shortage, names in shortages.items()
     ]
     if full := [v for v in stuck if not any(v.name in names for names in shortages.values())]:

@@ -10,6 +10,7 @@ from itertools import takewhile
 
 import msgspec
 
+from vastskyd.manager.rules.legs.copy_changes import missing_copies_note
 from vastskyd.manager.rules.legs.redundancy import is_gone
 from vastskyd.manager.rules.pools.thin_pools import with_extension
 from vastskyd.manager.state.absences import awaits_storage_host, is_down
@@ -27,6 +28,7 @@ from vastskyd.manager.state.pools import (
     missing_space,
     pool_report,
 )
+from vastskyd.manager.state.space.fewer_copies import drop_unprepared_legs
 from vastskyd.manager.state.space.leg_placement import place_replacement
 from vastskyd.manager.state.space.new_segments import (
     extent_bytes,
@@ -96,6 +98,9 @@ def grow_volumes(context: PlanningContext) -> None:
         if volume.queued_bytes and source_of(context, volume) is None:
             _begin_queued(context, volume)
     for volume in context.volumes():
+        if volume.pool is None and (fewer := drop_unprepared_legs(context, volume, volume.growing)):
+            context.records.update(volume, growing=fewer)
+    for volume in context.volumes():
         if volume.growing and _move_lost_legs(context, volume):
             _finish_if_ready(context, context.records.volumes[volume.id])
 
@@ -105,7 +110,7 @@ def follow_growth(context: PlanningContext, job: Job) -> None:
     volume = context.job_volume(job)
     if not (is_growing(volume) or volume.queued_bytes) and _has_new_size(context, volume):
         message = f"volume {volume.name} has {format_unrounded(volume.usable_bytes)} now"
-        context.end_job(job, message)
+        context.end_job(job, message + missing_copies_note(volume))
 
 
 def give_up_growth(context: PlanningContext, volume: Volume) -> None:

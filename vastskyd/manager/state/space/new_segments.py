@@ -12,13 +12,16 @@ from vastskyd.manager.state.absences import (
     absence_hint,
     absent_nodes,
     absent_spaces,
+    awaits_storage_host,
     describe_absences,
     wiping_note,
     with_absences,
+    with_wipes,
 )
-from vastskyd.manager.state.context import PlanningContext, placement_policy
+from vastskyd.manager.state.context import NotYetError, PlanningContext, placement_policy
 from vastskyd.manager.state.pools import STEP_MIN_BYTES, thin_data_bytes, thin_space, with_metadata
 from vastskyd.manager.state.space.capacity import place_on_emptiest, place_volume
+from vastskyd.manager.state.space.fewer_copies import Reduction, find_reduction
 from vastskyd.manager.state.space.geometry import full_copies, with_own_layout
 from vastskyd.manager.state.space.leg_placement import can_hold
 from vastskyd.manager.state.space.placement import (
@@ -27,6 +30,7 @@ from vastskyd.manager.state.space.placement import (
     FreeSpace,
     PlacedSegment,
     PlacementPolicy,
+    count_separate,
     find_places,
 )
 from vastskyd.manager.state.space.sector_sizes import sector_bytes, sector_size_note
@@ -144,11 +148,16 @@ def segments_max(volume: Volume) -> int:
     return SEGMENTS_MAX if volume.pool is None else POOL_SEGMENTS_MAX
 
 
-def place_for(context: PlanningContext, volume: Volume, size_bytes: int) -> Placed:
-    """Returns where more segments of the volume would be stored. Raises NoSpaceError."""
+def policy_for(context: PlanningContext, volume: Volume) -> PlacementPolicy:
     policy = placement_policy(
         context, volume.copies, volume.layout, volume.disk_class, volume.home, volume.key_id
     )
+    return msgspec.structs.replace(policy, sector_bytes=sector_bytes(context, volume))
+
+
+def place_for(context: PlanningContext, volume: Volume, size_bytes: int) -> Placed:
+    """Returns where more segments of the volume would be stored. Raises NoSpaceError."""
+    policy = policy_for(context, volume)
     try:
         return _place(context, size_bytes, policy, partial(suitable, context, volume))
     except NoSpaceError as error:
@@ -163,8 +172,7 @@ def place_for(context: PlanningContext, volume: Volume, size_bytes: int) -> Plac
 def place_more(
     context: PlanningContext, volume: Volume, size_bytes: int, metadata_bytes: int
 ) -> tuple[Volume, tuple[Segment, ...]]:
-    """Returns `new_segments` of this total size, with all legs. Raises NoSpaceError if they do not
-    fit."""
+    """Returns `new_segments` of this total size. Raises NoSpaceError if they do not fit."""
     placed = place_for(context, volume, size_bytes)
     count = len(volume.all_segments())
     if count + len(placed) > segments_max(volume):
@@ -187,9 +195,11 @@ def place_new(
     zeroed = not pool.unzeroed or bool(policy.parity_legs)
     space, spaces = (
         thin_space(thin_data_bytes(size_bytes, zeroed=zeroed), pool),
-        _eligible(policy, context.free_spaces()),
+        policy.eligible(context.free_spaces()),
     )
     while space.data_bytes > STEP_MIN_BYTES and not find_places(space.total_bytes, spaces, policy):
+        if (fewer := find_reduction(context, policy, spaces)) and fewer.place(space.total_bytes):
+            break
         space = thin_space(max(STEP_MIN_BYTES, align_down(space.data_bytes // 2)), pool)
     try:
         return _place_anywhere(context, space.total_bytes, policy), space.metadata_bytes
@@ -224,26 +234,21 @@ def check_thin_size(size_bytes: int, policy: PlacementPolicy) -> None:
 
 def _place_anywhere(context: PlanningContext, size_bytes: int, policy: PlacementPolicy) -> Placed:
     def emptiest(nodes_min: int) -> list[FreeSpace]:
-        return _eligible(policy, context.emptiest_spaces(policy, nodes_min))
+        return policy.eligible(context.emptiest_spaces(policy, nodes_min))
 
     if placed := place_on_emptiest(size_bytes, emptiest, policy):
         return placed
     if not policy.sector_bytes:
         return _place(context, size_bytes, policy, policy.in_class)
     try:
-        return _place(context, size_bytes, policy, partial(_eligible, policy))
+        return _place(context, size_bytes, policy, policy.eligible)
     except NoSpaceError as error:
         spaces = context.free_spaces()
-        if _eligible(policy, spaces) == policy.in_class(spaces):
+        if policy.eligible(spaces) == policy.in_class(spaces):
             raise
         only = f"a guest disk can use only disks with sectors of {policy.sector_bytes} bytes"
         hint = "enrol such disks, or create the volume without --for-guest"
         raise NoSpaceError(f"{only}: {error.message}", hint=hint) from error
-
-
-def _eligible(policy: PlacementPolicy, spaces: Iterable[FreeSpace]) -> list[FreeSpace]:
-    in_class = policy.in_class(spaces)
-    return [each for each in in_class if policy.sector_bytes in (0, each.location.sector_bytes)]
 
 
 def _place(
@@ -252,8 +257,8 @@ def _place(
     policy: PlacementPolicy,
     choose: Callable[[Iterable[FreeSpace]], list[FreeSpace]],
 ) -> Placed:
-    """Places segments on the disks that `choose` returns. Raises NoSpaceError, which blames the
-    disks only if the hosts that are unreachable or in maintenance would not help."""
+    """Places segments on the disks that `choose` returns, with fewer copies if hosts are missing.
+    Raises NoSpaceError, which blames the disks only if the absent hosts would not help."""
     spaces = choose(context.free_spaces())
     try:
         return place_volume(size_bytes, spaces, policy)
@@ -261,6 +266,9 @@ def _place(
         absent = choose(absent_spaces(context))
         if size_bytes > policy.size_max_bytes:
             raise
+        fewer = find_reduction(context, policy, spaces)
+        if fewer and (placed := _place_fewer(context, size_bytes, fewer)):
+            return placed
         if not absent or not find_places(align_up(size_bytes), spaces + absent, policy):
             raise with_absences(context, error) from error
         nodes = absent_nodes(context)
@@ -272,6 +280,20 @@ def _place(
             f" {describe_absences(context, nodes)}{wiping_note(context)}",
             hint=hint,
         ) from error
+
+
+def _place_fewer(context: PlanningContext, size_bytes: int, fewer: Reduction) -> Placed | None:
+    """Raises NoSpaceError if the size is to blame, and the usual error would blame the hosts."""
+    placed = fewer.place(size_bytes)
+    if placed and context.may_wait and awaits_storage_host(context):
+        raise NotYetError  # a short wait saves a rebuild
+    locations = (space.location for space in fewer.spaces)
+    if not placed and count_separate(locations, fewer.policy.failure_domain) == fewer.policy.copies:
+        try:
+            place_volume(size_bytes, fewer.later_spaces, fewer.later_policy)
+        except NoSpaceError as error:
+            raise with_wipes(context, error) from error
+    return placed
 
 
 def extent_bytes(context: PlanningContext, segments: tuple[Segment, ...]) -> int:

@@ -73,6 +73,12 @@ def separation(locations: Collection[Location]) -> tuple[int, int]:
     return len({each.node for each in locations}), len({each.hardware for each in locations})
 
 
+def count_separate(locations: Iterable[Location], domain: FailureDomain) -> int:
+    """Returns how many copies fit on these disks, of which a volume uses only one sector size."""
+    found = {(each.sector_bytes, each.domain(domain)) for each in locations}
+    return max(Counter(sector_bytes for sector_bytes, _ in found).values(), default=0)
+
+
 @dataclass
 class FreeSpace:
     """The free space of a disk. `free` and `clean` are sorted (start, end) ranges that do not
@@ -182,6 +188,12 @@ class PlacementPolicy(msgspec.Struct, frozen=True):
         if not self.disk_class:
             return list(spaces)
         return [space for space in spaces if space.location.is_in(self.disk_class)]
+
+    def allows(self, location: Location) -> bool:
+        return location.is_in(self.disk_class) and self.sector_bytes in (0, location.sector_bytes)
+
+    def eligible(self, spaces: Iterable[FreeSpace]) -> list[FreeSpace]:
+        return [space for space in spaces if self.allows(space.location)]
 
     @property
     def data_legs(self) -> int:

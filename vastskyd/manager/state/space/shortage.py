@@ -61,7 +61,8 @@ def no_space_error(
 def fewer_legs_hint(policy: PlacementPolicy, domains: int) -> str:
     """Returns the end of a hint: what can be stored on this many hosts or drives."""
     if not policy.parity_legs:
-        return ", or ask for fewer copies" if policy.copies > 1 else ""
+        option = f" (--copies {policy.copies - 1})" if policy.copies > 2 else ""
+        return f", or ask for fewer copies{option}" if policy.copies > 1 else ""
     if domains > 2 * policy.parity_legs:
         return f", or ask for --legs {domains}"
     return ", or use --layout raid5" if domains > 2 else ", or use --layout raid1"
