@@ -82,8 +82,9 @@ def show(window: Browser) -> Iterator[Show]:
 @pytest.fixture
 def host() -> Iterator[SimulatedHost]:
     """The first host of a cluster of three, whose disks are enrolled."""
-    # One manager, because the tests show its outage and add the others in the console.
-    with SimulatedHost(SHAPE, one_manager=True, speed=SPEED).running() as there:
+    # One manager, because the tests show its outage and add the others in the console. Two
+    # copies, so that a host is left for rebuilds and moves.
+    with SimulatedHost(SHAPE, one_manager=True, auto_copies=False, speed=SPEED).running() as there:
         yield there
         there.do(lambda cluster: cluster.world.check())
 

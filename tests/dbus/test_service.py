@@ -56,7 +56,7 @@ def options(**values: Variant) -> dict[str, Variant]:
 
 CHANGES: list[tuple[ObjectRef | None, str, str, list[Any], Record]] = [
     (None, "CreateVolume", "sta{sv}", ["data", 2**40, {}],
-     requests.CreateVolume(name="data", size_bytes=2**40, asked_by=WHO)),
+     requests.CreateVolume(name="data", size_bytes=2**40, copies=0, asked_by=WHO)),
     (None, "CreateVolume", "sta{sv}",
      ["data", 5, options(copies=Variant("i", 3), layout=Variant("s", "linear"),
                          idempotency_key=Variant("s", "k"))],
@@ -92,6 +92,14 @@ async def test_changes_start_a_job(
     interface = (MANAGER if place is None else OF_KIND[place.kind]).name
     assert value(await call(member, signature, body, interface, path)) == JOB
     assert cluster.changes() == (request_,)
+
+
+@pytest.mark.parametrize("copies", [0, 2])
+def test_clients_always_send_the_number_of_copies(copies: int) -> None:
+    """Omitting it means the cluster's default here, and two to a daemon that is not upgraded."""
+    (method,) = (each for each in MANAGER.methods if each.name == "CreateVolume")
+    request = requests.CreateVolume(name="data", size_bytes=5, copies=copies)
+    assert method.call_body(request, Variant)[-1] == {"copies": Variant("x", copies)}
 
 
 async def test_dry_run_returns_no_job(call: Call, cluster: FakeCluster) -> None:

@@ -163,7 +163,8 @@ class SimCluster(DaemonCluster):
     With `write_back`, that is the default of volumes, and programs flush each write.
     `transport` is the default of volumes too.
     With `encrypted`, all heads have the key, and all new volumes and shares use it.
-    Unless `auto_managers` is given, the managers of three or more heads count as chosen."""
+    Unless `auto_managers` is given, the managers of three or more heads count as chosen.
+    Unless `auto_copies` is set, the default number of copies is two."""
 
     layout = Layout.RAID1
     changes = 0.15
@@ -188,6 +189,7 @@ class SimCluster(DaemonCluster):
         hardware: Hardware = PLAIN_HARDWARE,
         tuning: Tuning = TUNING,
         auto_managers: bool | None = None,
+        auto_copies: bool = False,
     ) -> None:
         shape = APART if shape is None else shape
         if auto_managers is None:
@@ -197,6 +199,7 @@ class SimCluster(DaemonCluster):
             World(seed, plan, restart_s=restart_s, reboot_s=reboot_s, hardware=hardware),
             shape,
             auto_managers=auto_managers,
+            auto_copies=auto_copies,
             policy=policy,
             tuning=tuning,
             disk_bytes=disk_bytes,

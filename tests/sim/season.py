@@ -78,6 +78,7 @@ class Season:
             copies_apart=copies_apart,
             encryption=encryption_of(seed),
             auto_managers=has_defaults(seed),
+            auto_copies=has_defaults(seed),
             hardware=hardware,
         )
         self.cluster.with_parity = with_parity

@@ -26,7 +26,14 @@ from tests.sim.survey import Watch
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.cluster.layouts import LAYOUTS
-from vastskyd.model.cluster.records import CacheMode, Layout, Role, Transport, VolumeState
+from vastskyd.model.cluster.records import (
+    AUTO_COPIES,
+    CacheMode,
+    Layout,
+    Role,
+    Transport,
+    VolumeState,
+)
 from vastskyd.model.errors import VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.record import Record
@@ -85,6 +92,7 @@ class Storm:
             copies_apart=self.copies_apart,
             encryption=encryption_of(seed),
             auto_managers=has_defaults(seed),
+            auto_copies=has_defaults(seed),
             hardware=hardware,
             tuning=varied_tuning(seed),
         )
@@ -338,6 +346,8 @@ def next_request(cluster: SimCluster, rng: random.Random, name: str, copies: int
         layout, legs = (
             _parity_geometry(cluster, rng) if cluster.with_parity else (cluster.layout, 0)
         )
+        if cluster.auto_copies and copies == AUTO_COPIES:
+            copies = 0
         return requests.CreateVolume(
             name=name,
             size_bytes=24 * MIB,

@@ -167,7 +167,8 @@ async def test_a_placement_is_explained_disk_by_disk(cluster: SimCluster) -> Non
     assert fits.fits
     assert all(disk.takes_bytes for disk in fits.disks)
     cluster.world.power_cut("s2")
-    await cluster.until("it is missed", 30, lambda: _explained(cluster, asked, fits=False))
+    cluster.world.power_cut("s3")
+    await cluster.until("they are missed", 30, lambda: _explained(cluster, asked, fits=False))
     why: views.Placement = await cluster.ask(asked)
     assert "3 copies need 3 storage hosts" in why.reason
     said = {str(disk.node): disk.reason for disk in why.disks}

@@ -14,9 +14,12 @@ from tests.sim.fixtures.managers import default_cluster, new_cluster, settle_on
 from tests.sim.shapes import all_roles, converged, simulate
 from tests.sim.storm import Storm
 from vastskyd.config.settings import Config
+from vastskyd.kernel.clock import SystemClock
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.failure_domains import FailureDomain
+from vastskyd.model.ids import NodeId
 from vastskyd.model.units import TIB
+from vastskyd.node.bootstrap import new_cluster as new_record
 from vastskyd.node.daemon import tuning
 from vastskyd.simulator.cluster import DaemonCluster, Shape, with_default_managers
 from vastskyd.simulator.live.cluster import THREE_HOSTS, LiveCluster
@@ -36,10 +39,12 @@ REASONS = {
     "encryption": "only NBD has TLS, and these runs change transports",
     "auto_managers": "as with --one-manager, or after an upgrade: the scripts fail any two other"
     " hosts, or stop the manager and change its database",
+    "auto_copies": "as after an upgrade: most scripts need a host without a leg",
 }
 ALWAYS = {"leg_timeout_s", "smart_interval_s", "zeroing_bytes_s"}
 SMALL = ALWAYS | {
     "rebuild_delay_s", "attach_timeout_s", "segment_max_bytes", "write_back_on_fast_disks",
+    "auto_copies",
 }  # fmt: skip
 CROSS = SMALL | {"encryption", "sync_rate_max_kib_s"}
 FIXTURES = {
@@ -56,7 +61,7 @@ FIXTURES = {
     "fault matrix": (lambda: default_cluster(SPREAD), SMALL),
     "cross matrix with three managers": (lambda: SETUPS["three-managers"].build(0), CROSS),
     "cross matrix with one": (lambda: SETUPS["three-hosts"].build(0), CROSS | {"auto_managers"}),
-    "storm": (lambda: Storm(1).cluster, SMALL),
+    "storm": (lambda: Storm(1).cluster, SMALL - {"auto_copies"}),
     "long run": (
         lambda: season.Season(1, season.Mode.SAFETY, 1).cluster,
         ALWAYS | {"segment_max_bytes"},
@@ -69,6 +74,8 @@ def deviations(cluster: DaemonCluster) -> set[str]:
     policy, tuned = tuning(config)
     defaults = asdict(policy) | asdict(tuned)
     defaults["auto_managers"] = not init.one_manager
+    founded = new_record(config, SystemClock(), init, NodeId("n1"), None)
+    defaults["auto_copies"] = founded.auto_copies
     defaults["transport"] = init.transport
     defaults["encryption"] = config.placement.data_encryption
     found = asdict(cluster.policy) | asdict(cluster.tuning) | asdict(cluster.state().the_cluster())

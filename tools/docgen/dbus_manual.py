@@ -138,6 +138,7 @@ def _argument(method: Method, name: str) -> str:
         field = members(method.request)[name]
         details = type_text(field.type, name)
         default = f"{field.default:g}" if isinstance(field.default, float) else field.default
+        default = method.implied.get(name, default)
         if name in method.option_names:
             shown = (
                 default and not field.required and not isinstance(default, bool | tuple | Record)

@@ -117,6 +117,13 @@ class Method:
     def answer(self) -> type[Record]:
         return ANSWERS[self.request]
 
+    @cached_property
+    def implied(self) -> dict[str, int]:
+        """The values of omitted options that differ from the request's defaults, which are part of
+        the protocol between hosts. No `copies` means the cluster's default."""
+        has_number = "copies" in self.option_names and members(self.request)["copies"].default
+        return {"copies": 0} if has_number else {}
+
     @property
     def starts_job(self) -> bool:
         return self.answer is requests.JobStarted
@@ -167,6 +174,7 @@ class Method:
             message = f"{self.name}: {TAG} must be a string of at most {_TAG_LENGTH_MAX} characters"
             raise InvalidError(message, hint="use type s")
         given = dict(zip(self.argument_names, values, strict=True)) | options | self._named(name)
+        given = self.implied | given
         try:
             return ParsedCall(record_in(self.request, given, strict=True), silent, tag)
         except InvalidError as error:
@@ -228,7 +236,10 @@ class Method:
         options = {}
         for name in self.option_names:
             member = members(self.request)[name]
-            if name in written and getattr(request, member.name) != member.default:
+            is_default = (
+                name not in self.implied and getattr(request, member.name) == member.default
+            )
+            if name in written and not is_default:
                 options[name] = written[name]
         return [*(member_to_dbus(request, name, wrap) for name in self.argument_names), options]
 

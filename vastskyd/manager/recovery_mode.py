@@ -52,8 +52,8 @@ _INTERVAL_S = 3.0
 _CONNECT_TIME_S = 20.0
 
 LOST_NOTE = (
-    "disks do not store policies, backup targets, backup schedules or the defaults of new volumes;"
-    " set them again afterwards"
+    "disks do not store policies, backup targets, backup schedules or the default transport and"
+    " cache mode; set them again afterwards"
 )
 _ROLLBACK_NOTE = "the rollback has undone later changes to policies, backup targets and schedules"
 _COPY_NOTE = "later changes to policies, backup targets and schedules are not in the copy"

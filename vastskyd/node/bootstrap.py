@@ -243,6 +243,7 @@ def new_cluster(
         transport=request.transport,
         sealing_key=clock.new_token(SECRET_DIGITS),
         auto_managers=not request.one_manager,
+        auto_copies=found is None,
     )
 
 

@@ -75,7 +75,8 @@ class DaemonCluster:
     """Adds the hosts of `shape` to the world as members of one cluster, and starts their daemons.
     No disk is enrolled. Create it inside a running SimLoop.
 
-    With `auto_managers`, the cluster chooses its managers from now on, as after `cluster init`."""
+    With `auto_managers`, the cluster chooses its managers from now on, as after `cluster init`.
+    Likewise with `auto_copies` for the default number of copies, which is otherwise two."""
 
     def __init__(
         self,
@@ -86,6 +87,7 @@ class DaemonCluster:
         tuning: Tuning,
         disk_bytes: int,
         auto_managers: bool,
+        auto_copies: bool = True,
         name: str = "sim",
         racks: dict[str, str] | None = None,
         copies_apart: FailureDomain = FailureDomain.HOST,
@@ -97,6 +99,7 @@ class DaemonCluster:
         self.tuning = tuning
         self.disk_bytes = disk_bytes
         self.auto_managers = auto_managers
+        self.auto_copies = auto_copies
         self.racks = racks or {}
         self.members: dict[str, ClusterNode] = {}
         self.identities: dict[str, Identity] = {}
@@ -121,6 +124,7 @@ class DaemonCluster:
             created_s=EPOCH_S,
             sealing_key=SEALING_KEY,
             auto_managers=self.auto_managers,
+            auto_copies=self.auto_copies,
         )
         if len(self.managers) > 1:
             cluster = msgspec.structs.replace(cluster, managers=tuple(map(NodeId, self.managers)))

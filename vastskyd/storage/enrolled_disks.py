@@ -325,6 +325,7 @@ class EnrolledDisks:
             area_start_bytes=AREA_START_BYTES,
             area_end_bytes=_area_end_bytes(block),
             disk_class=spec.disk_class or _proposed_class(block),
+            default_copies=spec.default_copies,
         )
         # Both slots are written, so that no older metadata remains on the disk.
         first = await self._write(block.path, description, found)
@@ -441,6 +442,7 @@ class EnrolledDisks:
             return msgspec.structs.replace(
                 now,
                 disk_class=spec.disk_class or now.disk_class,
+                default_copies=spec.default_copies,
                 history=spec.histories[-1] if spec.histories else now.history,
                 deleted=tuple(each for each in now.deleted if each not in spec.undeleted),
                 area_end_bytes=max(now.area_end_bytes, _area_end_bytes(enrolled.block)),

@@ -50,10 +50,10 @@ def _run(session: Session, line: str, *, as_json: bool) -> dict[str, Any]:
 
 
 if __name__ == "__main__":
-    # Up to 0.6.0, the simulator has only one manager.
-    shape = dict.fromkeys(
-        {"one_manager"} & inspect.signature(SimulatedHost).parameters.keys(), True
-    )
+    # Up to 0.6.0, the simulator has only one manager. An upgraded cluster keeps its two copies.
+    options = {"one_manager": True, "auto_copies": False}
+    known = inspect.signature(SimulatedHost).parameters
+    shape: dict[str, Any] = {name: value for name, value in options.items() if name in known}
     lines = sys.stdin.read().splitlines()
     results: list[dict[str, Any]] = [{} for _ in lines]
     for with_json in (True, False):

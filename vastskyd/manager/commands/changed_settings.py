@@ -176,7 +176,7 @@ def _of_cluster(cluster: Cluster) -> Settings:
         "transport": cluster.transport,
         "unencrypted transports": cluster.allow_unencrypted,
         "default cache": cluster.cache,
-        "default copies": cluster.copies,
+        "default copies": cluster.chosen_copies or "automatic",
         "trust in storage hosts": not cluster.sealing_key,
         "key": cluster.key_id,
         "managers": tuple(sorted(cluster.new_managers or cluster.managers or [cluster.manager])),

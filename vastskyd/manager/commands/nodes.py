@@ -51,9 +51,11 @@ def set_copies_apart(context: PlanningContext, request: SetCopiesApart) -> None:
 def set_cluster_copies(context: PlanningContext, request: SetClusterCopies) -> None:
     if not 1 <= request.copies <= COPIES_MAX:
         raise InvalidError(f"a volume has 1 to {COPIES_MAX} copies")
-    if context.records.the_cluster().copies != request.copies:
+    if context.records.the_cluster().chosen_copies != request.copies:
         message = f"the default number of copies is {request.copies} from now on"
-        set_cluster(context, "default-copies-set", message, copies=request.copies)
+        set_cluster(
+            context, "default-copies-set", message, copies=request.copies, auto_copies=False
+        )
 
 
 def set_node(context: PlanningContext, request: SetNode) -> Job:

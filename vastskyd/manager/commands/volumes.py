@@ -121,6 +121,8 @@ def _requested_volume(context: PlanningContext, request: CreateVolume) -> Volume
         request.layout,
         request.legs,
         auto_legs=request.auto_legs,
+        disk_class=request.disk_class,
+        sector_bytes=SECTOR_BYTES if request.for_guest else 0,
     )
     key_id = key_for_new_volume(context) if request.encrypt else ""
     size_bytes = request.size_bytes + header_bytes(key_id)

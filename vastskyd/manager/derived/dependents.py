@@ -171,6 +171,7 @@ def _of_cluster(record: Record | None) -> object:
         record.sealing_key,
         record.forced_attaches,
         record.copies_apart,
+        record.chosen_copies,
         record.manager,
         record.managers,
         record.new_managers,

@@ -31,6 +31,7 @@ def disk_spec(context: PlanningContext, disk: Disk, names: VolumeNames) -> DiskS
         automatic=disk.automatic,
         info=manager_disk_info(context, disk, names),
         disk_class=disk.disk_class,
+        default_copies=context.records.the_cluster().chosen_copies,
         histories=(disk.history, context.records.the_cluster().history.number),
         generation=required_generation(context, disk),
         copy_generation=disk.copy_generation,

@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 from vastskyd.manager.rules.hosts.switch_off import legs_of
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.space.geometry import default_copies
 from vastskyd.manager.state.space.reserve import unplaced_bytes
 from vastskyd.model.cluster.disks import SERVING
 from vastskyd.model.cluster.failure_domains import FailureDomain
@@ -62,7 +63,7 @@ def lack_of_space(context: PlanningContext, spaces: Spaces) -> str:
     free = [each.capacity_bytes - each.used_bytes for each in spaces.values()]
     if sum(free) < _FREE_MIN * sum(sizes):
         return f"the disks are nearly full ({format_size(sum(free))} free)"
-    copies = min(context.records.the_cluster().copies, len(sizes))
+    copies = min(default_copies(context), len(sizes))
     is_apart = copies and context.failure_domain is FailureDomain.HOST
     if is_apart and (fits := _usable(free, copies)) < _FREE_MIN * _usable(sizes, copies):
         return f"some hosts are nearly full: only {format_size(fits)} more fit with {copies} copies"

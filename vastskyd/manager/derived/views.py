@@ -50,7 +50,8 @@ from vastskyd.manager.state.managers.pair import copy_condition, is_takeover_aut
 from vastskyd.manager.state.services import service_state
 from vastskyd.manager.state.space.capacity import explain_volume
 from vastskyd.manager.state.space.disk_classes import check_class
-from vastskyd.manager.state.space.geometry import wanted_geometry
+from vastskyd.manager.state.space.fewer_copies import find_reduction
+from vastskyd.manager.state.space.geometry import default_copies, wanted_geometry
 from vastskyd.manager.state.space.placement import FreeSpace
 from vastskyd.manager.state.space.shortage import class_note, format_largest_size
 from vastskyd.model.api.disk_view import (
@@ -134,7 +135,7 @@ def show_status(context: PlanningContext, request: ShowStatus) -> ClusterStatus:
         copies_apart=cluster.copies_apart,
         transport=cluster.transport,
         default_cache=cluster.cache,
-        default_copies=cluster.copies,
+        default_copies=default_copies(context),
         trust_storage_hosts=not cluster.sealing_key,
         notes=() if request.brief else _notes(context, blocking),
         problem_count=len(problems),
@@ -450,21 +451,29 @@ def _ids_of(context: PlanningContext, subject: str) -> set[str]:
 
 def explain_placement(context: PlanningContext, request: ExplainPlacement) -> Placement:
     copies, layout = wanted_geometry(
-        context, request.size_bytes, request.copies, request.layout, request.legs
+        context,
+        request.size_bytes,
+        request.copies,
+        request.layout,
+        request.legs,
+        disk_class=request.disk_class,
     )
     check_class(context, request.disk_class)
     spaces = {space.disk: space for space in context.free_spaces()}
     policy = placement_policy(context, copies, layout, request.disk_class)
     if len(context.records.extents) > _COMPARED_EXTENTS_MAX:
         policy = replace(policy, partners=None)
-    found = explain_volume(request.size_bytes, policy.in_class(spaces.values()), policy)
+    usable = policy.in_class(spaces.values())
+    found, legs = explain_volume(request.size_bytes, usable, policy), policy.described
+    if found.error and (fewer := find_reduction(context, policy, usable)):
+        found, legs = fewer.explain(request.size_bytes), f"{legs} ({fewer.policy.copies} for now)"
     answers = dict.fromkeys(spaces, (0, f"its class is not {request.disk_class}"))
     answers |= {answer.disk: (answer.takes_bytes, answer.reason) for answer in found.disks}
     verdicts = [
         _verdict(disk, spaces.get(disk.id), *answers.get(disk.id, (0, _unusable(context, disk))))
         for disk in sorted(context.records.disks.values(), key=lambda disk: (disk.node, disk.path))
     ]
-    what = f"{format_size(align_up(request.size_bytes))} in {policy.described}"
+    what = f"{format_size(align_up(request.size_bytes))} in {legs}"
     largest = format_largest_size(found.largest_bytes)
     fits = f"{what} fit; the largest that fits now is {largest}"
     data_legs = LAYOUTS[layout].data_legs(copies)

@@ -17,7 +17,7 @@ from vastskyd.model.cluster.disks import Disk, DiskState, ExtentState
 from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.cluster.manager_records import Access, Generation
 from vastskyd.model.cluster.network import free_export_port
-from vastskyd.model.cluster.records import Cluster, Encryption, Node, Role
+from vastskyd.model.cluster.records import AUTO_COPIES, COPIES_MAX, Cluster, Encryption, Node, Role
 from vastskyd.model.ids import ClusterId, DiskId, NodeId, VolumeId
 from vastskyd.model.manager_role import with_manager_role
 from vastskyd.model.protocol.host_inventory import InventoriedHost
@@ -144,6 +144,8 @@ class HostRecords:
             )
             if found.standby_manager:
                 self._transaction.put(source.before.the_pair())
+        if before is None or not source.before.generation:  # founding records have none
+            found = self._with_default_copies(found)
         self._transaction.put(found)
         note_examined(self._transaction, self._inventories.disks)
         newest = max((w.inventory.revision for w in source.hosts.values()), default=0)
@@ -152,6 +154,14 @@ class HostRecords:
         stamps = (each.description.stamp for each in self._inventories.disks.values())
         newest = max((newest, *(each.number for each in stamps if each)))
         self._transaction.put(Generation(number=generation_after_rebuild(newest)))
+
+    def _with_default_copies(self, cluster: Cluster) -> Cluster:
+        """Takes the highest default that a disk stores: others may be outdated or forged."""
+        stored = {each.description.default_copies for each in self._inventories.disks.values()}
+        valid = stored.intersection(range(COPIES_MAX + 1))
+        chosen = max(valid, key=lambda n: (n or AUTO_COPIES, n), default=cluster.chosen_copies)
+        copies = chosen or cluster.copies
+        return msgspec.structs.replace(cluster, copies=copies, auto_copies=not chosen)
 
     def _keeps_pair(self, before: Cluster) -> bool:
         """A backup may name a machine that has left the pair since, or its fence device."""

@@ -128,6 +128,9 @@ class Cluster(SparseRecord):
     """Encrypts the secrets in disk metadata. Empty if storage hosts are trusted."""
     copies: int = 2
     """The number of copies of new volumes."""
+    auto_copies: bool = False
+    """The administrator has not chosen `copies`: new volumes get three if three hosts have
+    disks."""
     policies: tuple[VolumePolicy, ...] = ()
     """In order of precedence."""
     history: History = History()
@@ -140,6 +143,11 @@ class Cluster(SparseRecord):
     """The head that has a copy of the only manager's records, and can take over."""
     renews_unasked: bool = False
     """A manager's departure has started the running renewal of the CA, and no user has asked."""
+
+    @property
+    def chosen_copies(self) -> int:
+        """The default number of copies, or 0 if it is automatic."""
+        return 0 if self.auto_copies else self.copies
 
     def needs_permission(self, transport: Transport) -> bool:
         return not transport.encrypts and self.encryption is Encryption.TLS
@@ -201,6 +209,7 @@ class Node(SparseRecord):
 
 
 COPIES_MAX = 5
+AUTO_COPIES = 3
 
 
 class LegState(StrEnum):

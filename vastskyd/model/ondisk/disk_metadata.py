@@ -83,6 +83,8 @@ class DiskDescription(SparseRecord):
     """The extents that a reversion has set back or removed. An older release drops them."""
     reverted_to: int = 0
     """The stamp of the image to which it has last returned."""
+    default_copies: int = 2
+    """A copy of `Cluster.chosen_copies`. An older release drops it."""
 
     @property
     def area(self) -> tuple[int, int]:

@@ -175,6 +175,8 @@ class DiskSpec(SparseRecord):
     info: ManagerDiskInfo = msgspec.field(default=ManagerDiskInfo(), name="words")
     disk_class: str = ""
     """The class to store in the disk's metadata; empty leaves it unchanged."""
+    default_copies: int = 2
+    """`Cluster.chosen_copies`, which the disk's metadata stores too."""
     histories: tuple[int, ...] = ()
     """The histories that the disk may name (model/cluster/histories.py). It stores the last."""
     undeleted: tuple[VolumeId, ...] = ()

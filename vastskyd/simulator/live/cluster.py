@@ -79,6 +79,7 @@ class LiveCluster(DaemonCluster):
         disk_bytes: int = DISK_BYTES,
         *,
         one_manager: bool = False,
+        auto_copies: bool = True,
     ) -> None:
         world = World(seed=1, restart_s=1.0)
         world.tracing = False
@@ -93,7 +94,7 @@ class LiveCluster(DaemonCluster):
         tuning = replace(TUNING, wipe_chunk_bytes=TUNING.wipe_chunk_bytes * faster)
         super().__init__(
             world, shape, policy=policy, tuning=tuning, disk_bytes=disk_bytes, name=name,
-            copies_apart=copies_apart, auto_managers=not one_manager,
+            copies_apart=copies_apart, auto_managers=not one_manager, auto_copies=auto_copies,
         )  # fmt: skip
         world.fence_devices.switch_on = self._boot_soon
 

@@ -32,11 +32,13 @@ class SimulatedHost:
         *,
         founded: bool = True,
         one_manager: bool = False,
+        auto_copies: bool = True,
         speed: float = 1.0,
         disk_bytes: int = DISK_BYTES,
     ) -> None:
         self._disk_bytes = disk_bytes
         self._shape = shape
+        self._auto_copies = auto_copies
         self._founding = requests.InitCluster(name="demo", one_manager=one_manager)
         self._founded = founded
         self._cluster: LiveCluster | None = None
@@ -86,6 +88,7 @@ class SimulatedHost:
                 self._refresh_view,
                 self._disk_bytes,
                 one_manager=request.one_manager,
+                auto_copies=self._auto_copies,
             )
             await self._cluster.wait_for_disks()
         return views.Initialised(

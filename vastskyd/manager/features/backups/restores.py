@@ -22,7 +22,12 @@ from vastskyd.manager.rules.pools.thin_pools import new_pool
 from vastskyd.manager.state.context import PlanningContext, placement_policy
 from vastskyd.manager.state.new_ids import new_volume_id
 from vastskyd.manager.state.space.capacity import VOLUME_MIN_BYTES, rounded_size, wanted_copies
-from vastskyd.manager.state.space.geometry import count_domains, substitutes
+from vastskyd.manager.state.space.geometry import (
+    count_domains,
+    count_enrolled,
+    default_copies,
+    substitutes,
+)
 from vastskyd.manager.state.space.new_segments import place_widest
 from vastskyd.manager.state.space.placement import PlacementPolicy
 from vastskyd.manager.state.space.sector_sizes import common_sector_bytes
@@ -158,7 +163,7 @@ def _geometry(
     context: PlanningContext, original: BackedUpVolume, task: BackupTask
 ) -> tuple[int, Layout]:
     """Returns the original's legs and layout, if the hosts support them and the task names no
-    copies. Parity adapts to the number of hosts, so that a smaller cluster can restore it."""
+    copies. Both adapt to the number of hosts, so that a smaller cluster can restore it."""
     copies = task.copies
     layout = next((each for each in Layout if each == original.layout), DEFAULT_LAYOUT)
     if (allowed := LAYOUTS[layout].legs) and not copies:
@@ -176,7 +181,13 @@ def _geometry(
             return copies, layout
     wanted = layout if LAYOUTS[layout].mirrored else DEFAULT_LAYOUT
     size_bytes = max(original.size_bytes, VOLUME_MIN_BYTES)
-    return wanted_copies(size_bytes, copies or original.copies or 2, wanted)
+    copies = copies or _mirror_copies(context, original.copies or default_copies(context))
+    return wanted_copies(size_bytes, copies, wanted)
+
+
+def _mirror_copies(context: PlanningContext, copies: int) -> int:
+    """A mirror loses its redundancy only on request."""
+    return min(copies, max(2, count_enrolled(context, context.failure_domain, copies)))
 
 
 def finish_restores(context: PlanningContext) -> None:
@@ -290,7 +301,7 @@ def _changes(volume: Volume, original: BackedUpVolume | None) -> str:
     )
     if (
         original
-        and had_parity
+        and (had_parity or 1 < volume.copies < original.copies)
         and (volume.layout, volume.copies) != (original.layout, original.copies)
     ):
         message += (

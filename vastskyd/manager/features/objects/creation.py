@@ -27,6 +27,7 @@ from vastskyd.manager.features.objects.state import (
 )
 from vastskyd.manager.rules.attachment.head_choice import successors, takes_any_head
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.space.geometry import default_copies
 from vastskyd.manager.state.upgrade import is_upgraded
 from vastskyd.manager.state.volumes import name_taken
 from vastskyd.model.api import requests
@@ -216,7 +217,7 @@ def _new_volume(context: PlanningContext, name: str, size_bytes: int, copies_min
         request = requests.CreateVolume(name=name, size_bytes=size_bytes, copies=copies)
         return context.records.volume(create_volume(context, request).subject)
 
-    copies_min = copies_min or context.records.the_cluster().copies
+    copies_min = copies_min or default_copies(context)
     for copies in range(_INDEX_COPIES, max(1, copies_min), -1):
         with suppress(NoSpaceError):
             return create(copies)

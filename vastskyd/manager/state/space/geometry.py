@@ -9,7 +9,7 @@ from vastskyd.manager.state.space.capacity import check_size, wanted_copies
 from vastskyd.model.cluster.disks import Disk, DiskState
 from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.cluster.layouts import LAYOUTS
-from vastskyd.model.cluster.records import DEFAULT_LAYOUT, Layout, Segment, Volume
+from vastskyd.model.cluster.records import AUTO_COPIES, DEFAULT_LAYOUT, Layout, Segment, Volume
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.ids import NodeId
 
@@ -25,14 +25,45 @@ def wanted_geometry(
     legs: int = 0,
     *,
     auto_legs: bool = False,
+    disk_class: str = "",
+    sector_bytes: int = 0,
 ) -> tuple[int, Layout]:
     """Returns the number of legs and the layout of a new volume, or raises InvalidError."""
     # A request cannot tell the default number of copies from one that was specified.
     check_options(layout, 0 if copies == _DEFAULT_COPIES else copies, legs, auto_legs=auto_legs)
     if not LAYOUTS[layout].parity_legs:
-        return wanted_copies(size_bytes, copies or context.records.the_cluster().copies, layout)
+        copies = copies or default_copies(context, disk_class, sector_bytes)
+        return wanted_copies(size_bytes, copies, layout)
     check_size(size_bytes)
     return legs or legs_for(context, layout, now=auto_legs), layout
+
+
+def default_copies(context: PlanningContext, disk_class: str = "", sector_bytes: int = 0) -> int:
+    """Returns the number of copies of a new volume that needs such disks."""
+    cluster = context.records.the_cluster()
+    if not cluster.auto_copies:
+        return cluster.copies
+    hosts = count_enrolled(context, FailureDomain.HOST, AUTO_COPIES, disk_class, sector_bytes)
+    return max(cluster.copies, hosts)
+
+
+def count_enrolled(
+    context: PlanningContext,
+    domain: FailureDomain,
+    most: int,
+    disk_class: str = "",
+    sector_bytes: int = 0,
+) -> int:
+    """Returns the number of hosts or drives with such disks, up to `most`. Disks count in any
+    state, so that an outage does not decide on a volume's lasting redundancy."""
+    by_sectors: dict[int, set[str]] = {}
+    for place in map(context.location, context.records.disks.values()):
+        if place.is_in(disk_class) and sector_bytes in (0, place.sector_bytes):
+            found = by_sectors.setdefault(place.sector_bytes, set())
+            found.add(place.domain(domain))
+            if len(found) >= most:
+                break
+    return max(map(len, by_sectors.values()), default=0)
 
 
 def check_options(layout: Layout, copies: int, legs: int, *, auto_legs: bool) -> None:

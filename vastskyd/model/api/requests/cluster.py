@@ -215,11 +215,11 @@ class SetNode(JobRequest):
 
 
 class SetClusterCopies(ChangeRequest):
-    """Sets the default number of copies, for new volumes, shares and stores that ask for 0
-    copies."""
+    """Sets the default number of copies, for new volumes, shares and stores."""
 
     copies: int
-    """The number of copies of new volumes, shares and object stores."""
+    """The number of copies of new volumes, shares and object stores. A new cluster uses three if
+    three hosts have disks, and otherwise two."""
 
 
 class SetClusterTransport(ChangeRequest):

@@ -61,7 +61,8 @@ class CreateShare(NewShare):
     size_bytes: int
     """The size in bytes: at least 8 MiB, rounded up to a whole MiB."""
     copies: int = 2
-    """The number of copies (replicas), each on a different host or disk."""
+    """The number of copies (replicas), each on a different host or disk. API: Omit it for the
+    cluster's default."""
     layout: Layout = DEFAULT_LAYOUT
     """How the data is protected, as for a volume."""
     transport: Transport | None = None

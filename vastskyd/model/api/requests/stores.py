@@ -57,7 +57,8 @@ class CreateStore(NewStore, kw_only=True):
     size_bytes: int
     """The size of the set's volume: at least 128 MiB, rounded up to a whole MiB."""
     copies: int = 2
-    """The number of copies (replicas) of the set's volume. The index gets three if they fit."""
+    """The number of copies (replicas) of the set's volume. The index gets three if they fit.
+    API: Omit it for the cluster's default."""
     thin: bool = False
     """Use thin provisioning for the set's volume."""
     index_size_bytes: int = 0
@@ -153,7 +154,8 @@ class AddStoreSet(OnHeads, kw_only=True):
     size_bytes: int
     """The size of the set's volume: at least 128 MiB, rounded up to a whole MiB."""
     copies: int = 2
-    """The number of copies (replicas) of the set's volume."""
+    """The number of copies (replicas) of the set's volume. API: Omit it for the cluster's
+    default."""
     thin: bool = False
     """Use thin provisioning for the set's volume."""
     weight: int = WEIGHT_DEFAULT

@@ -20,7 +20,7 @@ class CreateVolume(JobRequest):
     64 KiB, rounded up to 512 bytes."""
     copies: int = 2
     """The number of copies (replicas), each on a different host or disk. API: Not with parity;
-    0 for the cluster's default."""
+    omit it, or pass 0, for the cluster's default."""
     layout: Layout = DEFAULT_LAYOUT
     """How the data is protected: `raid1` mirrors it with md, `mirror` with device-mapper (for heads
     without md), `raid5` and `raid6` stripe it with one or two parity legs, and `linear` is a single
@@ -517,7 +517,7 @@ class ExplainPlacement(UserRequest):
     size_bytes: int
     """The size of the planned volume in bytes."""
     copies: int = 2
-    """Its number of copies."""
+    """Its number of copies. API: Omit it for the cluster's default."""
     layout: Layout = DEFAULT_LAYOUT
     """Its layout."""
     legs: int = 0
