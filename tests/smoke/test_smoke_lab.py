@@ -1,13 +1,17 @@
 """The life of a volume on real kernels, from the built packages: the demo's steps, plus a snapshot,
-a failover and the return of both hosts. Nothing here depends on how fast the guests are."""
+a new volume, a failover and the return of both hosts. Nothing depends on how fast the guests are.
+"""
 
 import pytest
 
 from tools.cluster.cluster import eventually
-from tools.demo.scenario import DEVICE, FOLDER, MANAGER, VOLUME, Options, Scenario
+from tools.cluster.copies import compare_copies
+from tools.demo.scenario import DEVICE, FOLDER, HOSTS, MANAGER, VOLUME, Options, Scenario
 from tools.lab.lab import Lab
 
 pytestmark = [pytest.mark.lab, pytest.mark.smoke]
+
+NEW = "new"
 
 
 @pytest.fixture
@@ -24,7 +28,9 @@ def test_volume_survives_leader_and_head_power_cuts(scenario):
     snapshot(scenario)
     scenario.cut_power()
     scenario.rebuild()
+    provision(scenario)
     boot(scenario, scenario.victim)
+    verify_third_replicas(scenario)
     fail_over(scenario)
     boot(scenario, scenario.head)
     verify(scenario)
@@ -38,6 +44,21 @@ def snapshot(scenario):
     scenario.type(scenario.head, f"echo after | dd of={FOLDER}/file conv=notrunc,fsync")
     scenario.cluster.healthy(VOLUME)
     scenario.writer.goes_on()
+
+
+def provision(scenario):
+    scenario.narrator.step(f"Create a volume with the default replicas without {scenario.victim}")
+    scenario.type(scenario.head, f"vastskyctl volume create {NEW} 8M --attach {scenario.head}")
+    scenario.type(scenario.head, f"yes | head -c 4M | dd of=/dev/vastsky/{NEW} bs=1M conv=fsync")
+    view = scenario.cluster.volume(NEW)
+    assert (view.copies, len(view.segments[0].legs), view.health) == (3, 2, "degraded")
+
+
+def verify_third_replicas(scenario):
+    scenario.cluster.healthy(NEW)
+    compare_copies(scenario.hosts, scenario.head, HOSTS, 3)
+    scenario.type(scenario.head, f"vastskyctl volume detach {NEW}")
+    scenario.type(scenario.head, f"vastskyctl volume delete {NEW} --yes")
 
 
 def boot(scenario, name):

@@ -141,13 +141,17 @@ class Hosts:
     # --- the cluster
 
     def init(self, options: str = "", deviations: Deviations = DEFAULTS) -> None:
-        """Creates the cluster."""
+        """Creates the cluster. Its default is two replicas, so that tests have a host for rebuilds,
+        and benchmarks the replicas of the other systems. The README's tests and the demo do not use
+        this, and have the product's default."""
         guest = self.lab[self.manager]
         version = guest.run("dpkg-query -W -f '${Version}' vastskyd").stdout
         is_old = version in RELEASES and RELEASES[version].level < RELEASES["0.6.0"].level
         self._has_auto_managers = not (is_old or deviations.one_manager)
         words = (options, *deviations.options(), self.addresses(self.manager))
         guest.run(f"vastskyctl cluster init {' '.join(words)}", 120)
+        if not is_old:
+            guest.run("vastskyctl cluster set --default-copies 2", 120)
 
     def join_all(self, racks: Mapping[str, str] | None = None) -> None:
         """Joins all hosts but the first. Only heads become managers, so the last storage servers

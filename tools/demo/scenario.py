@@ -201,7 +201,9 @@ class Scenario:
         self.narrator.step("Enrol the disks, create a volume with two replicas, and mount it")
         # The last disk is enrolled after the volume exists, so that the leader stores a replica.
         self.enrol(HOSTS[:COPIES])
-        self.type(MANAGER, f"vastskyctl volume create {VOLUME} {self.options.volume_mib}M")
+        # With the default of three, no host would be left for the rebuild.
+        size = f"{self.options.volume_mib}M"
+        self.type(MANAGER, f"vastskyctl volume create {VOLUME} {size} --copies {COPIES}")
         self.enrol([self.head])
         self.type(MANAGER, f"vastskyctl volume attach {VOLUME} {self.head}")
         self.type(self.head, f"mkfs.ext4 -q -b 4096 {DEVICE} && mount {DEVICE} {FOLDER}")

@@ -89,7 +89,7 @@ def _has_one_leader(cluster: Cluster) -> bool:
 
 def check_whole(cluster: Cluster, head: Guest, files: str) -> None:
     """Waits for one healthy cluster with three managers, whose volume is attached only on `head`,
-    and has these files on both legs."""
+    and has these files on all three legs."""
     cluster.await_managers(SETTLED_S)
     cluster.healthy(VOLUME, limit_s=SETTLED_S)
     cluster.await_no_problems(SETTLED_S)
@@ -99,5 +99,5 @@ def check_whole(cluster: Cluster, head: Guest, files: str) -> None:
         has_device = cluster[name].run(f"test -b {DEVICE}", check=False).exit == 0
         assert has_device == (name == head.name)
     head.run(f"umount {FOLDER} && e2fsck -fn {DEVICE}", LIMIT_S)
-    compare_copies(cluster.hosts, head.name, HOSTS, 2)
+    compare_copies(cluster.hosts, head.name, HOSTS, 3)
     assert mount(head) == files

@@ -51,9 +51,10 @@ def test_the_mount_fails_over(lab_template: None, debs: tuple[Path, ...]) -> Non
 
 
 def test_writes_continue_without_the_leader(readme: Cluster) -> None:
-    # Legs go to the emptiest disks, so the leader gets one of the first or the second volume.
+    # Two replicas need a manager's decision. Legs go to the emptiest disks, so the leader gets one
+    # of the first or the second volume.
     for name in ("first", "second"):
-        readme.ctl(f"volume create {name} 32M", LIMIT_S)
+        readme.ctl(f"volume create {name} 32M --copies 2", LIMIT_S)
         if FIRST in readme.stores_of(name):
             break
     assert FIRST in readme.stores_of(name)
@@ -66,6 +67,23 @@ def test_writes_continue_without_the_leader(readme: Cluster) -> None:
     writer.end()
     writer.verify()
     assert readme.hosts.ask(views.ClusterStatus, "status", HEAD, 90).manager != FIRST
+
+
+def test_provisioning_continues_without_a_host(readme: Cluster) -> None:
+    head, lost = readme[FIRST], HOSTS[-1]
+    files = write_file(head, "before")
+    readme[lost].kill()
+    readme.ctl(f"volume create new 16M --thin --attach {FIRST}", LIMIT_S)
+    readme.ctl(f"volume grow {VOLUME} +16M", LIMIT_S)
+    readme.ctl(f"volume clone {VOLUME} copy --attach {FIRST}", LIMIT_S)
+    assert mount(head, "/dev/vastsky/copy", "/mnt") == files
+    head.run("umount /mnt && mkfs.ext4 -q /dev/vastsky/new", LIMIT_S)
+    readme.healthy("new", "degraded")
+    readme.power_on(lost)
+    for name in ("new", "copy"):
+        readme.healthy(name, limit_s=LIMIT_S)
+        assert readme.stores_of(name) == list(HOSTS)
+    check_whole(readme, head, files)
 
 
 def changes_of_managers(cluster: Cluster) -> set[str]:

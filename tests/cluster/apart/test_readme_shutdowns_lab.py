@@ -45,6 +45,7 @@ def site(lab_template, debs):
     with Lab() as lab:
         cluster = readme_with_plain_mount(lab, debs, disk_mib=1024)
         lab[FIRST].run("umount /srv")
+        cluster.ctl(f"volume set {VOLUME} --copies 2", LIMIT_S)  # leaves a head without a leg
         lab.each(lambda guest: guest.run(PERSISTENT_JOURNAL), HOSTS)
         yield cluster
 
@@ -146,7 +147,7 @@ def test_two_hosts_start_all_volumes_after_a_shutdown_on_a_ups(site):
         site.ctl(f"volume create {name} 16M --standby any --attach {head}", LIMIT_S)
         device, folder = f"/dev/vastsky/{name}", f"/mnt/{name}"
         site[head].run(f"mkfs.ext4 -q {device} && mount -m -o _netdev {device} {folder}", LIMIT_S)
-    first, late = (leg.node for leg in site.volume(names[0]).segments[0].legs)
+    first, late, _ = (leg.node for leg in site.volume(names[0]).segments[0].legs)
     others = [host for host in HOSTS if host != late]
     order = sorted(HOSTS, key=lambda host: host != first)
 
