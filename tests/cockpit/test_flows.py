@@ -135,7 +135,7 @@ def test_forced_attach_names_the_age_of_the_older_replica(host: SimulatedHost, s
 @pytest.fixture
 def four_hosts() -> Iterator[SimulatedHost]:
     shape = THREE_HOSTS | {"host4": THREE_HOSTS["host3"]}
-    with SimulatedHost(shape, speed=SPEED).running() as host:
+    with SimulatedHost(shape, auto_copies=False, speed=SPEED).running() as host:
         yield host
 
 

@@ -73,7 +73,7 @@ disk enrol host3-1 --wipe""".splitlines()
 @pytest.fixture
 def session() -> Iterator[Session]:
     require_program("dbus-daemon", "dbus-daemon")
-    with open_session(speed=20.0) as running:
+    with open_session(speed=20.0, auto_copies=False) as running:
         yield running
 
 

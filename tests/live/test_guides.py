@@ -54,7 +54,7 @@ ASSUMED = {
     "mounting": {"": DATA},
     "objects": {"backup create": NAS},
     "parity": {"": DATA},
-    "placement": {"": "volume create vm18 1G; disk set host1-0 host2-0 --class hdd"},
+    "placement": {"": "volume create vm18 1G; disk set host1-0 host2-0 host3-0 --class hdd"},
     "policies": {"": NAS},
     "services": {"volume serve shop": "volume create shop 1G --attach head1;"
                  " volume serve shop --mount --mkfs --owner mysql"},

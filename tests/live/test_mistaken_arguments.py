@@ -83,7 +83,7 @@ def settings_in(listed: str) -> list[object]:
 def session(monkeypatch: pytest.MonkeyPatch) -> Iterator[Session]:
     monkeypatch.setattr(FakeParityMd, "supports_parity", lambda _: False)
     require_program("dbus-daemon", "dbus-daemon")
-    with open_session(speed=20.0) as running:
+    with open_session(speed=20.0, auto_copies=False) as running:
         yield running
 
 

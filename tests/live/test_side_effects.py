@@ -79,7 +79,7 @@ objects change s --dns-name b.lan
 @pytest.fixture
 def session() -> Iterator[Session]:
     require_program("dbus-daemon", "dbus-daemon")
-    with open_session(speed=20.0) as running:
+    with open_session(speed=20.0, auto_copies=False) as running:
         yield running
 
 

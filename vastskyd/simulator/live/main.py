@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from vastskyd.model.errors import InvalidError, VastskyError
 from vastskyd.model.units import GIB, TIB, parse_size
 from vastskyd.simulator.live import hardware
-from vastskyd.simulator.live.cluster import POLICY, shape_of
+from vastskyd.simulator.live.cluster import shape_of
 from vastskyd.simulator.live.session import Session, open_session
 from vastskyd.simulator.live.tour import run_tour
 
@@ -26,8 +26,10 @@ Try:
   vastskyctl volume create data 10G
   vastskyctl volume attach data host1
   vastskyctl volume show data
-  sim poweroff host2  or another host that stores a replica
-  vastskyctl top      lost replicas are rebuilt after {POLICY.rebuild_delay_s:g} s
+  sim poweroff host2  the volume stays available
+  sim poweron host2
+  sim pull host3-0    or another disk that stores a replica
+  vastskyctl top      shows how that replica is rebuilt
 
 Simulated hardware:
 {hardware.usage()}
