@@ -430,6 +430,7 @@ def _info(volume: BackedUpVolume, identity: str = "") -> VolumeInfo:
     thin = "yes" if volume.thin else "no"
     settings = {"copies": str(volume.copies), "layout": volume.layout, "thin": thin}
     settings |= {"for_guest": "yes"} if volume.for_guest else {}
+    settings |= {"exported": "yes"} if volume.exported else {}
     return VolumeInfo(
         id=identity or volume.id,
         name=volume.name,
@@ -455,6 +456,7 @@ def _described(info: VolumeInfo) -> BackedUpVolume:
         layout=info.settings.get("layout", ""),
         thin=info.settings.get("thin") == "yes",
         for_guest=info.settings.get("for_guest") == "yes",
+        exported=info.settings.get("exported") == "yes",
         key_id=key_id,
     )
 

@@ -71,6 +71,7 @@ VOLUME_FIELDS: Final = {
     "for_guest": VolumeField(
         Kept.COMPACTED, stored=True, inherited=True, backed_up=True, shown=True
     ),
+    "exported": VolumeField(Kept.CLONED, stored=True, inherited=True, backed_up=True, shown=True),
     "queued_bytes": VolumeField(Kept.NEVER),
     "journals": VolumeField(Kept.NEVER),
     "last_journal": VolumeField(Kept.NEVER),

@@ -95,6 +95,7 @@ def show_volume(view: views.VolumeView) -> None:
         ("Raw size", raw_cell(view)),
         ("Sectors", f"{view.sector_bytes} bytes" if view.sector_bytes else ""),
         ("Guest disk", f"yes{exact}" if view.for_guest else ""),
+        ("Contents", "from an iSCSI export; not probed by udev" if view.exported else ""),
         ("Labels", " ".join(view.labels)),
         ("Protected", "against deletion and overwriting" if view.protected else ""),
         ("Encryption", f"LUKS2, key {view.key_id}" if view.key_id else ""),

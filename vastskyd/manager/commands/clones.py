@@ -193,4 +193,5 @@ def _new_clone(
         epoch=_FIRST_EPOCH,
         sector_bytes=sector_bytes(context, source),
         auto_legs=source.auto_legs and not copies,
+        exported=source.has_initiator_data,
     )

@@ -76,7 +76,7 @@ def stop_serving(context: PlanningContext, request: StopServing) -> None:
             hint=f"`vastskyctl volume detach {volume.name}` stops it; `vastskyctl share delete"
             f" {volume.name} --keep-volume` removes it with its users",
         )
-    context.records.update(volume, serving=None, remount=None)
+    context.records.update(volume, serving=None, remount=None, exported=volume.has_initiator_data)
     how = " by iSCSI" if volume.serving.mount is None else ""
     message = f"volume {volume.name} is no longer served{how}"
     context.event(Severity.INFO, "volume-not-served", volume.id, message)

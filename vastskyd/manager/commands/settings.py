@@ -90,7 +90,8 @@ def set_labels(context: PlanningContext, request: requests.SetLabels) -> None:
 
 def set_for_guest(context: PlanningContext, request: requests.SetForGuest) -> None:
     what = " is now a guest disk" if request.for_guest else " is no longer a guest disk"
-    _set(context, request.volume, "for-guest-set", what, for_guest=request.for_guest)
+    probed = {} if request.for_guest else {"exported": False}
+    _set(context, request.volume, "for-guest-set", what, for_guest=request.for_guest, **probed)
 
 
 def set_shared(context: PlanningContext, request: requests.SetShared) -> None:

@@ -265,7 +265,7 @@ def volume_spec(
         serving=volume.serving,
         followers=_followers_for_units(context, volume),
         pool=_pool_spec(context, volume),
-        for_guest=volume.for_guest,
+        for_guest=volume.for_guest or volume.has_initiator_data,
         crypt=crypt_spec(volume),
         shared=volume.shared,
         split=bool(volume.split_from),

@@ -42,7 +42,7 @@ def _use_spec(context: PlanningContext, volume: Volume, use: Use) -> UseSpec:
         addresses=() if head is None else head.addresses,
         port=0 if head is None else head.port,
         sector_bytes=volume.sector_bytes,
-        for_guest=volume.for_guest,
+        for_guest=volume.for_guest or volume.has_initiator_data,
         crypt=crypt_spec(volume),
     )
 

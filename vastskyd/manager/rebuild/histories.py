@@ -412,6 +412,7 @@ def _as_split(record: ExtentRecord, other: VolumeId, first: VolumeId) -> ExtentR
         split_from=first,
         deleting=old.deleting,
         for_guest=old.for_guest,
+        exported=old.exported or (old.serving is not None and old.serving.mount is None),
         cached=old.cached,
         protected=old.protected,
     )

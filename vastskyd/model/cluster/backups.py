@@ -224,6 +224,7 @@ class BackedUpVolume(SparseRecord):
     layout: str = ""
     thin: bool = False
     for_guest: bool = False
+    exported: bool = False
     key_id: str = ""
     """Set if the backup holds the ciphertext of an encrypted volume, after its LUKS header."""
     labels: tuple[str, ...] = ()

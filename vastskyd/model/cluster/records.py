@@ -420,6 +420,8 @@ class Volume(SparseRecord):
     labels: tuple[str, ...] = ()
     for_guest: bool = False
     """Its contents are hidden from its head's udev, and its size is not rounded to a MiB."""
+    exported: bool = False
+    """It was served over iSCSI, or is a copy of such a volume."""
     queued_bytes: int = 0
     """The size to which a clone grows once it has been copied; 0 if none was requested."""
     journals: tuple[Segment, ...] = ()
@@ -490,6 +492,11 @@ class Volume(SparseRecord):
     @property
     def next_epoch(self) -> int:
         return max(self.epoch, self.foreign_epoch) + 1
+
+    @property
+    def has_initiator_data(self) -> bool:
+        """Whether udev must not probe it, because it could activate an initiator's LVM or RAID."""
+        return self.exported or (self.serving is not None and self.serving.mount is None)
 
     @property
     def repository(self) -> VolumeId:

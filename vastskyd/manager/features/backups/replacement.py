@@ -141,6 +141,7 @@ def _replace(context: PlanningContext, old: Volume, new: Volume) -> Volume:
     for extension in context.extensions:
         extension.on_deleted(context, new)  # its own backups remain under its former identity
     stopped = replace(old, name=name, serving=None, schedule=None, backups=(), follows="")
+    stopped = replace(stopped, exported=old.has_initiator_data)
     context.records.update(stopped, identity=new_volume_id(context), given_up=())
     heir = context.records.update(heir, copy_of="")
     if new.lost_ranges:
@@ -197,7 +198,8 @@ def _check(context: PlanningContext, old: Volume, new: Volume) -> None:
     if new.serving is not None:
         hint = f"remove them: `vastskyctl volume serve {new.name} --stop`"
         raise ConflictError(f"volume {new.name} has services of its own", hint=hint)
-    if values_of(old, BACKED_UP) != values_of(new, BACKED_UP):  # standby volumes cannot follow
+    fixed = {*BACKED_UP} - {"exported"}
+    if values_of(old, fixed) != values_of(new, fixed):  # standby volumes cannot follow
         raise ConflictError(
             f"volumes {old.name} and {new.name} differ in their encryption or in --for-guest",
             hint="rename them instead, and repeat the settings",

@@ -90,7 +90,7 @@ def _work(
             layout=volume.layout.value,
             thin=is_thin(volume),
             labels=volume.labels,
-            **values_of(volume, BACKED_UP),
+            **values_of(volume, BACKED_UP) | {"exported": volume.has_initiator_data},
         ),
         identity=volume.identity,
         device=volume.pool.last,

@@ -97,8 +97,8 @@ class SetForGuest(ChangeRequest):
 
     volume: str
     for_guest: bool
-    """Whether the volume is the disk of a virtual machine, whose contents its head ignores. The
-    volume must be detached."""
+    """Whether the volume is the disk of a virtual machine, whose contents its head ignores. Turning
+    this off also lets heads probe a former iSCSI export. The volume must be detached."""
 
 
 class SetCopies(JobRequest):
