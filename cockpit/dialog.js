@@ -4,7 +4,7 @@ import { button, code, icon, link, message } from "./components.js";
 import { randomId } from "./dbus.js";
 import { h, render } from "./dom.js";
 import { commandLine } from "./format.js";
-import { dryRun, execute, isRefusal } from "./jobs.js";
+import { execute, isRefusal } from "./jobs.js";
 import { dismissTransient, notifyError } from "./notifications.js";
 import { preview } from "./remarks.js";
 
@@ -14,8 +14,6 @@ const DEBOUNCE_MS = 300;
 const RECHECK_MS = 2000;
 // The minimum pause after a check, as a multiple of its duration.
 const RECHECK_BACKOFF = 5;
-// The methods that can give a volume a floating address.
-const WITH_ADDRESS = ["Serve", "ServeMount", "CreateShare", "Share", "SetShare", "CreateStore", "SetStore"];
 
 /** Opens a dialog. `spec` has the following; functions get the current values of the fields.
  *   title, button      texts
@@ -124,7 +122,7 @@ class Dialog {
             if (spec.check)
                 checked.content = await spec.check(values);
             else if (this.isValid())
-                checked.content = await preview(addressCheck(spec, values) ?? spec.request(values));
+                checked.content = await preview(withOverride(spec.request(values), values));
         } catch (error) {
             Object.assign(checked, { error, isRefused: isRefusal(error) });
         }
@@ -151,9 +149,9 @@ class Dialog {
         try {
             await this.loadCurrent();
             const values = { ...this.values };
-            await checkAddress(spec, values); // the live check may not have finished
             const run = (request, key) =>
-                execute(request, key, { title: spec.title, success: spec.success?.(values), onDone: () => spec.onDone?.(values) });
+                execute(withOverride(request, values), key,
+                    { title: spec.title, success: spec.success?.(values), onDone: () => spec.onDone?.(values) });
             this.result = await (spec.submit ? spec.submit(values, this.key, run) : run(spec.request(values), this.key));
             if (element.open && spec.goTo)
                 cockpit.location.go(spec.goTo(values));
@@ -194,7 +192,8 @@ class Dialog {
             h("div", { role: "status", class: "checked", key: "checked" }, !error && this.checked.content),
             error && errorBox(error, values, changed => this.change(changed)),
             spec.command && h("div", { class: "command", key: "command" },
-                h("span", null, _("Equivalent command:")), " ", code(commandLine(spec.command(values)))),
+                h("span", null, _("Equivalent command:")), " ",
+                code(commandLine([...spec.command(values), ...(isAddressForced(values) ? ["--force-address"] : [])]))),
             h("div", { class: "buttons", key: "buttons" },
                 h("button", {
                     type: "submit", class: spec.dangerous ? "danger" : "primary",
@@ -212,21 +211,10 @@ class Dialog {
     }
 }
 
-/** Returns the request with a check of its floating address, unless the user has accepted that. */
-function addressCheck(spec, values) {
-    const request = values.address && values.address !== values.accepted_address && spec.request?.(values);
-    return request && WITH_ADDRESS.includes(request.member)
-        ? { ...request, options: { ...request.options, check_address: true } }
-        : null;
-}
+const isAddressForced = ({ address, accepted_address }) => Boolean(address) && address === accepted_address;
 
-/** Throws only if another machine answers for the address. */
-async function checkAddress(spec, values) {
-    const request = addressCheck(spec, values);
-    const error = request && await dryRun(request).catch(each => each);
-    if (error?.code === "AddressInUse")
-        throw error;
-}
+const withOverride = (request, values) =>
+    isAddressForced(values) ? { ...request, options: { ...request.options, force_address: true } } : request;
 
 function errorBox(error, values, change) {
     return h("div", { class: "error", role: "alert", tabindex: "-1", key: "error" }, icon("bad"),

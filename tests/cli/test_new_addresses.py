@@ -1,9 +1,6 @@
 """A person confirms an address for which another machine answers, and a script is not asked."""
 
-import json
-
 import pytest
-from msgspec.structs import replace
 
 from tests.cli.conftest import Run
 from tests.dbus.fake_cluster import SERVED, FakeCluster
@@ -15,16 +12,16 @@ IN_USE = "192.0.2.10 is in use"
 
 
 def refusing(cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch, error: Exception) -> list[bool]:
-    """Returns a list that receives `check_address` of each request."""
+    """Returns a list that receives `force_address` of each request."""
     checks, forward = [], cluster.forward
 
     async def answer(request, *arguments, **options):
         if not isinstance(request, requests.ServeVolume):
             return await forward(request, *arguments, **options)
-        checks.append(request.check_address)
-        if request.check_address:
+        checks.append(request.force_address)
+        if not request.force_address:
             raise error
-        return replace(SERVED, warnings=(IN_USE,))
+        return SERVED
 
     monkeypatch.setattr(cluster, "forward", answer)
     return checks
@@ -36,7 +33,7 @@ def terminal(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.usefixtures("terminal")
-@pytest.mark.parametrize(("typed", "expected"), [("y\n", [True, False]), ("\n", [True])])
+@pytest.mark.parametrize(("typed", "expected"), [("y\n", [False, True]), ("\n", [False])])
 def test_a_person_is_asked(run: Run, cluster: FakeCluster, monkeypatch, typed, expected) -> None:
     checks = refusing(cluster, monkeypatch, AddressInUseError(IN_USE, hint="choose another"))
     done = run(*SERVE, typed=typed)
@@ -45,8 +42,8 @@ def test_a_person_is_asked(run: Run, cluster: FakeCluster, monkeypatch, typed, e
     assert (done.exit_code == 0) == (typed == "y\n")
 
 
-def test_a_script_succeeds_with_a_warning(run: Run, cluster: FakeCluster, monkeypatch) -> None:
+def test_a_script_needs_the_option(run: Run, cluster: FakeCluster, monkeypatch) -> None:
     checks = refusing(cluster, monkeypatch, AddressInUseError(IN_USE))
-    done = run(*SERVE, "--json")
-    assert (done.exit_code, done.stderr, checks) == (0, "", [False])
-    assert json.loads(done.stdout)["warnings"] == [IN_USE]
+    assert run(*SERVE).exit_code == 4
+    assert run(*SERVE, "--force-address").exit_code == 0
+    assert checks == [False, True]

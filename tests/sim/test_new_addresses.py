@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from tests.sim import stores
 from tests.sim.cluster import TOGETHER, SimCluster
+from tests.sim.fixtures.releases import run_previous
 from tests.sim.shapes import simulate, simulated
 from tests.sim.shares import new_share, served
 from vastskyd.model.api import requests
@@ -63,18 +64,18 @@ async def attached(cluster: SimCluster) -> None:
         ),
     ],
 )
-def test_an_address_in_use_is_reported_and_refused_only_on_request(before, asked) -> None:
+def test_an_address_in_use_is_refused_unless_it_is_forced(before, asked) -> None:
     async def body(cluster: SimCluster) -> None:
         await (cluster.do(before) if before else attached(cluster))
         answer(cluster, **{IP: MAC})
         present = addresses(cluster), set(cluster.state().volumes)
         for dry_run in (True, False):
             with pytest.raises(AddressInUseError, match=f"{IP} is in use: {MAC} answers"):
-                await cluster.ask(replace(asked, dry_run=dry_run, check_address=True))
-        assert is_warned(await cluster.ask(replace(asked, dry_run=True)))
+                await cluster.ask(replace(asked, dry_run=dry_run))
+        await cluster.ask(replace(asked, dry_run=True, force_address=True))
         assert not conflicts(cluster)
         assert (addresses(cluster), set(cluster.state().volumes)) == present
-        assert is_warned(await cluster.ask(asked))
+        assert not is_warned(await cluster.ask(replace(asked, force_address=True)))
         assert conflicts(cluster) == ["warning"]
         assert USED in addresses(cluster)
 
@@ -87,7 +88,7 @@ async def test_a_volumes_own_address_is_never_probed_again(cluster: SimCluster) 
     creation = new_share(address=USED, head="n2", idempotency_key="once")
     await cluster.do(creation)
     answer(cluster, **{IP: MAC})
-    await cluster.ask(replace(creation, check_address=True))
+    await cluster.ask(creation)
     await cluster.do(requests.SetShare(volume="docs", address=f"{IP}/25"))
     await cluster.do(requests.MoveVolume(volume="docs", head="n3"))
     assert served(cluster, "n3")
@@ -104,7 +105,7 @@ async def test_an_answer_that_ends_soon_is_no_obstacle(cluster: SimCluster) -> N
     answer(cluster, **{IP: MAC})
     asyncio.get_running_loop().call_later(1, answer, cluster)
     with suppress(AddressInUseError):
-        await cluster.ask(replace(ISCSI, check_address=True))
+        await cluster.ask(ISCSI)
     assert addresses(cluster) == {USED}
 
 
@@ -115,7 +116,7 @@ async def test_a_head_in_the_network_probes_for_a_detached_volume(cluster: SimCl
     await asyncio.sleep(15)
     answer(cluster, **{IP: "localhost"})
     with pytest.raises(AddressInUseError, match=f"{IP} is an address of n3"):
-        await cluster.ask(replace(ISCSI, check_address=True))
+        await cluster.ask(ISCSI)
 
 
 @pytest.mark.parametrize(
@@ -134,7 +135,7 @@ def test_a_head_may_be_unable_to_probe(monkeypatch, error, is_refused) -> None:
 
     async def body(cluster: SimCluster) -> None:
         monkeypatch.setattr(FakeVolumeTarget, "address_holder", holder)
-        creation = new_share(address=USED, head="n2", standby=("n3",), check_address=True)
+        creation = new_share(address=USED, head="n2", standby=("n3",))
         if is_refused:
             with pytest.raises(AddressInUseError, match="in the network of n3"):
                 await cluster.ask(creation)
@@ -142,4 +143,16 @@ def test_a_head_may_be_unable_to_probe(monkeypatch, error, is_refused) -> None:
             await cluster.do(creation)
         assert addresses(cluster) == (set() if is_refused else {USED})
 
+    simulate(body, lambda: SimCluster(1, TOGETHER))
+
+
+def test_a_script_is_only_warned_while_it_cannot_override_the_refusal(monkeypatch) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await attached(cluster)
+        answer(cluster, **{IP: MAC})
+        with pytest.raises(AddressInUseError):
+            await cluster.ask(replace(ISCSI, check_address=True))
+        assert is_warned(await cluster.ask(ISCSI))
+
+    run_previous(monkeypatch, {"n3"})
     simulate(body, lambda: SimCluster(1, TOGETHER))

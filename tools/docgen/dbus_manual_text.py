@@ -88,7 +88,7 @@ manager has lost its database) and *Failed*. Methods that make changes may also 
 *DeniedCanObtain* and *DeniedDismissed* (see AUTHORIZATION), *Conflict* for a reused
 *idempotency\\_key*, and *Device* or *NoSpace* if the manager cannot store the change. A path below
 */volumes*, */nodes*, */disks* or */jobs* that the manager does not know is *NotFound*. Only a call
-with the option *check\\_address* may return *AddressInUse*.
+that has the option *force\\_address* may return *AddressInUse*.
 
 Calls that do not match the interface return the errors of *org.freedesktop.DBus.Error*:
 *UnknownObject*, *UnknownInterface*, *UnknownMethod*, *UnknownProperty*, *PropertyReadOnly* (no

@@ -32,7 +32,7 @@ MUTANTS = (
         "a volume gets the address of another machine without a report",
         "vastskyd/manager/features/new_addresses.py",
         ("if found and serving.ip", "if False and serving.ip"),
-        _NEW + "an_address_in_use_is_reported_and_refused_only_on_request[iscsi]",
+        _NEW + "an_address_in_use_is_refused_unless_it_is_forced[iscsi]",
     ),
     mutant(
         "floating-withdrawn",

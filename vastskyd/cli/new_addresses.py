@@ -1,4 +1,4 @@
-"""Asks a person before a volume gets an address for which another machine answers."""
+"""Asks a person before a volume gets an address that seems to be in use."""
 
 from collections.abc import Callable
 
@@ -12,14 +12,13 @@ from vastskyd.model.record import Record
 
 
 def send_confirmed(send: Callable[[Record], Record], request: Record) -> Record:
-    """Returns the answer. Scripts and dry runs get the manager's warning instead of a question."""
-    if not isinstance(request, WITH_ADDRESS) or not request.address or request.dry_run:
+    """Returns the answer. Scripts and dry runs get the manager's refusal instead of a question."""
+    try:
         return send(request)
-    if interactive():
-        try:
-            return send(replace(request, check_address=True))
-        except AddressInUseError as error:
-            say(error.message, err=True)
-            say(f"hint: {error.hint}", err=True)
-            click.confirm("Use the address anyway?", abort=True, err=True)
-    return send(request)
+    except AddressInUseError as error:
+        if not (isinstance(request, WITH_ADDRESS) and interactive()) or request.dry_run:
+            raise
+        say(error.message, err=True)
+        say(f"hint: {error.hint}", err=True)
+        click.confirm("Use the address anyway?", abort=True, err=True)
+        return send(replace(request, force_address=True))

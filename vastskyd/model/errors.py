@@ -107,8 +107,8 @@ class ConflictError(VastskyError):
 
 
 class AddressInUseError(ConflictError):
-    """Another machine answers for a new floating address. Only a request with `check_address` gets
-    this error."""
+    """Another machine answers for a new floating address, or a former share's clients may still use
+    it. The option `force_address` overrides that."""
 
     code = "AddressInUse"
 

@@ -71,7 +71,7 @@ def new_access(capabilities: Sequence[Message], parameters: Mapping[str, str]) -
     """Returns the kind of a new volume, and whether several nodes attach it. A class for shares
     creates one for any access mode, so that all copies of a claim show the same directory."""
     access = access_of(capabilities)
-    if access.kind != NFS and SHARE.keys().isdisjoint(parameters):
+    if access.kind != NFS and {*SHARE, *SHARE_OPTIONS}.isdisjoint(parameters):
         check_sharing(access, access.kind)
         return access
     if access.kind not in ("", NFS):
@@ -183,7 +183,8 @@ SHARE: Final[Table] = {
     "share-clients": ("clients", _clients),
 }
 """The parameters that make each volume an NFS share."""
-_ALL: Final = {**OPTIONS, **LIMITS, **SHARE}
+SHARE_OPTIONS: Final[Table] = {"share-force-address": ("force_address", _flag)}
+_ALL: Final = {**OPTIONS, **LIMITS, **SHARE, **SHARE_OPTIONS}
 
 
 def parse(parameters: Mapping[str, str], table: Table) -> dict[str, Any]:

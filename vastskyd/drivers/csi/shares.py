@@ -2,12 +2,11 @@
 
 import asyncio
 import logging
+import secrets
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from ipaddress import ip_network
-
-from msgspec.structs import replace
 
 from vastskyd.drivers import claims
 from vastskyd.drivers.csi import arguments, catalog
@@ -27,7 +26,7 @@ log = logging.getLogger(__name__)
 UNSERVED_LABEL = "csi-unserved"
 """Marks a clone that no pod can have used, and that may therefore be deleted."""
 _COLLISIONS_MAX = 64
-_ANSWERS_MAX = 3  # each costs two seconds
+_ANSWERS_MAX = 4  # each costs two seconds
 _UNMOUNT_S = 30.0
 _RECONNECT_S = 60.0  # a failover, a client's lease time, and the head's report
 
@@ -37,7 +36,8 @@ class NewShare:
 
     def __init__(self, host: claims.Host, request: Message) -> None:
         self._host = host
-        values = arguments.parse(request.parameters, arguments.SHARE)
+        values = arguments.parse(request.parameters, {**arguments.SHARE, **arguments.SHARE_OPTIONS})
+        self._is_forced: bool = values.get("force_address", False)
         self._addresses: arguments.Addresses = values["addresses"]
         # kubelet applies a pod's fsGroup as root.
         self._nfs = tuple(views.NfsAccess(network=n, root_squash=False) for n in values["clients"])
@@ -79,28 +79,30 @@ class NewShare:
         taken = await self._taken()
         answered: set[str] = set()
         for _ in range(_COLLISIONS_MAX):
-            ip, check = self._choose(taken, answered)
-            address = f"{ip}/{self._addresses.prefix_length}"
+            ip = self._free_address(taken | answered)
+            request = new(
+                address=f"{ip}/{self._addresses.prefix_length}",
+                nfs=self._nfs,
+                check_address=True,
+                force_address=self._is_forced,
+            )
             try:
-                return await self._ask(new(address=address, nfs=self._nfs), check=check)
+                return await self._host.ask(request, requests.JobStarted)
             except AddressInUseError as error:
                 log.warning("%s", error.message)
                 answered.add(ip)
+                # Other machines' addresses are often adjacent, and a retry should meet others.
+                self._position = secrets.randbits(128)
+                if len(answered) >= _ANSWERS_MAX or not self._first_free(taken | answered):
+                    raise NoSpaceError(
+                        f"parameter share-addresses: {error.message}",
+                        hint="create the storage class again with unused addresses; if a cloud's"
+                        ' network answers for them, add `share-force-address: "true"`',
+                    ) from error
             except ConflictError as error:
                 if ip not in (taken := await self._taken()):
                     raise InvalidError(error.message, hint=error.hint) from error
         raise ConflictError("other claims keep taking the free addresses")
-
-    def _choose(self, taken: set[str], answered: set[str]) -> tuple[str, bool]:
-        """Returns a free address, and whether an answer for it is an obstacle. A cloud's network
-        answers for all addresses that are reserved for the heads, and a claim has no option for
-        that. An address that has been answered is the last resort."""
-        with suppress(NoSpaceError):
-            return self._free_address(taken | answered), len(answered) < _ANSWERS_MAX
-        return self._free_address(taken), False
-
-    async def _ask(self, request: requests.NewShare, *, check: bool) -> requests.JobStarted:
-        return await self._host.ask(replace(request, check_address=check), requests.JobStarted)
 
     async def _taken(self) -> set[str]:
         found = await self._host.ask(requests.ListVolumes(brief=True), views.VolumeList)
@@ -111,11 +113,15 @@ class NewShare:
         listed = (str(each.network_address) for each in clients if each.num_addresses == 1)
         return served.union(listed, *(each.addresses for each in nodes.nodes))
 
-    def _free_address(self, taken: set[str]) -> str:
+    def _first_free(self, taken: set[str]) -> str:
         first, size, _ = self._addresses
-        for step in range(size):
-            if (ip := str(first + (self._position + step) % size)) not in taken:
-                return ip
+        ips = (str(first + (self._position + step) % size) for step in range(size))
+        return next((ip for ip in ips if ip not in taken), "")
+
+    def _free_address(self, taken: set[str]) -> str:
+        if ip := self._first_free(taken):
+            return ip
+        first, size, _ = self._addresses
         raise NoSpaceError(
             f"parameter share-addresses: all from {first} to {first + (size - 1)} are in use",
             hint="delete a claim, or create the storage class again with a larger range",

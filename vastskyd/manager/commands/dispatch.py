@@ -155,7 +155,7 @@ def _digest(request: ChangeRequest) -> str:
     not change it, so a request can be retried after an upgrade."""
     bare = msgspec.structs.replace(request, dry_run=False, idempotency_key="", asked_by="")
     if isinstance(bare, WITH_ADDRESS):  # a retry may come from a script instead of a terminal
-        bare = msgspec.structs.replace(bare, check_address=False)
+        bare = msgspec.structs.replace(bare, check_address=False, force_address=False)
     if isinstance(bare, AddBackupTarget):  # the digest is stored, and would allow guessing them
         secrets = dict.fromkeys(("s3_secret_key", "rest_password", "ssh_key"), "")
         credentials = msgspec.structs.replace(bare.credentials, **secrets)

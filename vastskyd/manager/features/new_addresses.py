@@ -1,6 +1,6 @@
-"""Reports a new floating address that another machine has. Some networks answer for unused
-addresses, so only a caller that can judge the answer asks for a refusal. A failover or move never
-probes: that would cost time, and the former head may still answer."""
+"""Refuses a new floating address that another machine has. Some networks answer for unused
+addresses, so a request can override that. A failover or move never probes: that would cost time,
+and the former head may still answer."""
 
 from collections.abc import Callable
 from functools import partial
@@ -8,6 +8,7 @@ from functools import partial
 from vastskyd.manager.commands.dispatch import execute
 from vastskyd.manager.issuer import Issuer
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.upgrade import is_upgraded
 from vastskyd.model.api import requests
 from vastskyd.model.api.new_addresses import WITH_ADDRESS
 from vastskyd.model.cluster.events import Severity
@@ -32,12 +33,12 @@ async def check_new_address(
     clock: Clock,
     request: requests.ChangeRequest,
 ) -> Callable[[PlanningContext], None] | None:
-    """Returns a function that reports a machine that keeps answering for the request's new address.
-    With `check_address`, raises AddressInUseError instead."""
+    """Raises AddressInUseError if a machine keeps answering for the request's new address. If the
+    request overrides that, or cannot do so before an upgrade, returns a function that reports it."""
     if not isinstance(request, WITH_ADDRESS) or not request.address:
         return None
     trial = current()
-    known = _addresses(trial)
+    known, is_strict = _addresses(trial), request.check_address or is_upgraded(trial)
     try:
         execute(trial, issuer, request)
     except VastskyError:
@@ -48,9 +49,11 @@ async def check_new_address(
             # A concurrent request may have given the address to a volume meanwhile.
             if found and serving.ip not in _addresses(current()):
                 message, hint = _describe(serving.ip, *found)
-                if request.check_address:
+                if request.force_address:
+                    return partial(_log, serving.ip, message)
+                if is_strict:
                     raise AddressInUseError(message, hint=hint)
-                return partial(_report, serving.ip, f"{message}; {hint}")
+                return partial(_warn, serving.ip, f"{message}; choose an unused address")
             break
     return None
 
@@ -108,13 +111,18 @@ def _describe(ip: str, head: NodeId, holder: str) -> tuple[str, str]:
         )
     return (
         f"{ip} is in use: {holder[:64]} answers for it in the network of {head}",
-        "choose an unused address, unless the answer comes from a proxy or a cloud's network",
+        "choose an unused address; if the answer comes from a proxy or a cloud's network, add"
+        " --force-address",
     )
 
 
-def _report(ip: str, warning: str, context: PlanningContext) -> None:
+def _warn(ip: str, warning: str, context: PlanningContext) -> None:
     context.warnings.append(warning)
+    _log(ip, warning, context)
+
+
+def _log(ip: str, finding: str, context: PlanningContext) -> None:
     for volume in context.records.volumes.values():
         if volume.serving and volume.serving.ip == ip:
-            message = f"volume {volume.name}: {warning}"
+            message = f"volume {volume.name}: {finding}"
             context.event(Severity.WARNING, "address-in-use", volume.id, message)

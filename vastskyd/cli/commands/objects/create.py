@@ -34,6 +34,7 @@ def _store_options(command: Callable[..., None]) -> Callable[..., None]:
     """Adds the options for the members of NewStore, which the command receives as `settings`."""
 
     @option("--address", field=requests.NewStore.address, required=True, metavar="ADDRESS/BITS")
+    @option("--force-address", field=requests.NewStore.force_address, is_flag=True)
     @option("--dns-name", "dns_names", field=requests.NewStore.dns_names, multiple=True,
             metavar="NAME")  # fmt: skip
     @head_options
@@ -45,7 +46,7 @@ def _store_options(command: Callable[..., None]) -> Callable[..., None]:
     def with_settings(
         heads: dict[str, Any], index: str | None, index_password_file: str | None, **others: object
     ) -> None:
-        names = ("address", "dns_names", "locations")
+        names = ("address", "force_address", "dns_names", "locations")
         settings = {name: others.pop(name) for name in names}
         named = requests.NewStore(name=str(others["name"]), address="")
         with files_unless_present(f"object store {named.name}", named):

@@ -143,6 +143,7 @@ def reclaim(store: str, options: RequestOptions) -> None:
 @objects.command()
 @store_argument
 @option("--address", field=requests.SetStore.address, metavar="ADDRESS/BITS", callback=not_empty)
+@option("--force-address", field=requests.SetStore.force_address, is_flag=True)
 @option("--dns-name", "dns_names", field=requests.SetStore.dns_names, multiple=True, metavar="NAME")
 @option("--no-dns-names", is_flag=True, help="Remove all DNS names from the TLS certificate.")
 @option("--locations", field=requests.SetStore.locations, type=LOCATIONS, metavar="N")
@@ -152,6 +153,7 @@ def reclaim(store: str, options: RequestOptions) -> None:
 def change(
     store: str,
     address: str | None,
+    force_address: bool,
     dns_names: tuple[str, ...],
     no_dns_names: bool,
     locations: int | None,
@@ -175,11 +177,12 @@ def change(
     request = requests.SetStore(
         store=store,
         address=address or "",
+        force_address=force_address,
         dns_names=dns_names if dns_names or no_dns_names else None,
         locations=locations,
         index_url=index_url(index, index_password_file),
     )
-    if request == requests.SetStore(store=store):
+    if request == requests.SetStore(store=store, force_address=force_address):
         raise click.UsageError("name a setting to change")
     with connect() as client:
         if found := change_store(client, store, request, options):

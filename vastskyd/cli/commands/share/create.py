@@ -24,6 +24,7 @@ def _share_options(command: Callable[..., None]) -> Callable[..., None]:
     """Adds the options for the members of NewShare, which the command receives as `settings`."""
 
     @option("--address", field=requests.NewShare.address, required=True, metavar="ADDRESS/BITS")
+    @option("--force-address", field=requests.NewShare.force_address, is_flag=True)
     @option("--nfs", multiple=True, metavar=NETWORK, callback=nfs_networks,
             help="Allow NFS clients in this network. The options are `ro` (read-only),"
             " `no_root_squash` (do not map root to nobody), `all_squash` (map all users to nobody)"
@@ -42,6 +43,7 @@ def _share_options(command: Callable[..., None]) -> Callable[..., None]:
     @wraps(command)
     def with_settings(
         address: str,
+        force_address: bool,
         nfs: tuple[views.NfsAccess, ...],
         smb: bool,
         time_machine: bool,
@@ -55,6 +57,7 @@ def _share_options(command: Callable[..., None]) -> Callable[..., None]:
         if not (nfs or smb):
             raise click.UsageError("use --nfs NETWORK, --smb or both")
         settings = {"address": address, "nfs": nfs, "smb": smb, "gateway": gateway}
+        settings |= {"force_address": force_address}
         named = requests.ShareVolume(volume=str(others["name"]), address=address)
         with files_unless_present(f"share {named.volume}", named):
             settings |= {"domain_join": join_text(domain_join), "dns": dns}

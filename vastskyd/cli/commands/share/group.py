@@ -90,6 +90,7 @@ def show(name: str, watch: bool) -> None:
 @file_option("--domain-join", "Read the computer account's new password from this join file.")
 @option("--dns", field=requests.SetShare.dns, multiple=True, metavar="ADDRESS")
 @option("--address", field=requests.SetShare.address, metavar="ADDRESS/BITS", callback=not_empty)
+@option("--force-address", field=requests.SetShare.force_address, is_flag=True)
 @option("--gateway", field=requests.SetShare.gateway, metavar="ADDRESS")
 @option("--standby", field=requests.SetShare.standby, multiple=True, metavar="HEAD",
         shell_complete=standby_names)  # fmt: skip
@@ -108,6 +109,7 @@ def set_(
     domain_join: str | None,
     dns: tuple[str, ...],
     address: str | None,
+    force_address: bool,
     gateway: str | None,
     standby: tuple[str, ...],
     no_standby: bool,
@@ -141,10 +143,11 @@ def set_(
         domain_join=join_text(domain_join),
         dns=dns,
         address=address or "",
+        force_address=force_address,
         gateway=gateway,
         standby=standby_heads(standby, no_standby),
     )
-    if request == requests.SetShare(volume=name):
+    if request == requests.SetShare(volume=name, force_address=force_address):
         raise click.UsageError("name a setting to change")
     with connect() as client:
         found = change_share(client, request, options)

@@ -29,6 +29,7 @@ _PAUSE_S = 0.25
 @option("--initiator", "initiators", field=requests.ServeVolume.initiators, multiple=True,
         metavar="IQN")  # fmt: skip
 @option("--address", field=requests.ServeVolume.address, metavar="ADDRESS/BITS")
+@option("--force-address", field=requests.ServeVolume.force_address, is_flag=True)
 @option("--no-address", field=requests.ServeVolume.no_address, is_flag=True)
 @option("--mount", is_flag=True, help="Mount the volume on its head instead of exporting it.")
 @option("--mount-point", field=requests.ServeMount.mount_point, metavar="PATH",
@@ -51,6 +52,7 @@ def serve(
     name: str,
     initiators: tuple[str, ...],
     address: str | None,
+    force_address: bool,
     no_address: bool,
     mount: bool,
     stop: bool,
@@ -91,6 +93,7 @@ def serve(
     _check_mount_options(mount, initiators, of_mount)
     addressing: dict[str, Any] = {
         "address": address or "",
+        "force_address": force_address,
         "no_address": no_address or address == "",
     }
     with connect() as client:

@@ -24,8 +24,10 @@ class NewShare(JobRequest, kw_only=True):
     """The floating IP address that clients mount, with its prefix length, such as `192.0.2.10/24`.
     All of the share's heads need an interface in that network."""
     check_address: bool = False
-    """Refuse a new address with `AddressInUse` if another machine answers for it. Without this, the
-    request succeeds with a warning."""
+    """Refuse an address that is in use even while some hosts await their upgrade."""
+    force_address: bool = False
+    """Use the new address although it seems to be in use, as when a proxy or a cloud's network
+    answers for it. API: Otherwise the error is `AddressInUse`."""
     nfs: tuple[NfsAccess, ...] = ()
     """The networks that may mount the share over NFS. API: Each has `network`, and optionally
     `read_only`, `root_squash`, `all_squash` and `insecure`."""
@@ -104,8 +106,10 @@ class SetShare(JobRequest):
     address: str = ""
     """A new floating IP address with its prefix length. Clients must mount the share again."""
     check_address: bool = False
-    """Refuse a new address with `AddressInUse` if another machine answers for it. Without this, the
-    request succeeds with a warning."""
+    """Refuse an address that is in use even while some hosts await their upgrade."""
+    force_address: bool = False
+    """Use the new address although it seems to be in use, as when a proxy or a cloud's network
+    answers for it. API: Otherwise the error is `AddressInUse`."""
     gateway: str | None = None
     """The router for clients in other networks; empty for the head's gateway in that network."""
     standby: tuple[NodeId, ...] | None = None

@@ -35,8 +35,10 @@ class NewStore(OnHeads, kw_only=True):
     """The floating IP address of the S3 endpoint, with its prefix length, such as `192.0.2.20/24`.
     The store's heads need an interface in that network."""
     check_address: bool = False
-    """Refuse a new address with `AddressInUse` if another machine answers for it. Without this, the
-    request succeeds with a warning."""
+    """Refuse an address that is in use even while some hosts await their upgrade."""
+    force_address: bool = False
+    """Use the new address although it seems to be in use, as when a proxy or a cloud's network
+    answers for it. API: Otherwise the error is `AddressInUse`."""
     index_url: str = ""
     """The postgresql:// URL of a database to use as the index, instead of a volume. It needs the
     parameter sslmode."""
@@ -94,8 +96,10 @@ class SetStore(StoreRequest):
     address: str = ""
     """A new floating IP address with its prefix length."""
     check_address: bool = False
-    """Refuse a new address with `AddressInUse` if another machine answers for it. Without this, the
-    request succeeds with a warning."""
+    """Refuse an address that is in use even while some hosts await their upgrade."""
+    force_address: bool = False
+    """Use the new address although it seems to be in use, as when a proxy or a cloud's network
+    answers for it. API: Otherwise the error is `AddressInUse`."""
     dns_names: tuple[str, ...] | None = None
     """Replace the DNS names in the TLS certificate."""
     locations: int | None = None

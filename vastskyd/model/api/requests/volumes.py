@@ -288,8 +288,10 @@ class ServeVolume(ChangeRequest):
     no_address: bool = False
     """Remove the floating address, so that initiators use the head's own addresses."""
     check_address: bool = False
-    """Refuse a new address with `AddressInUse` if another machine answers for it. Without this, the
-    request succeeds with a warning."""
+    """Refuse an address that is in use even while some hosts await their upgrade."""
+    force_address: bool = False
+    """Use the new address although it seems to be in use, as when a proxy or a cloud's network
+    answers for it. API: Otherwise the error is `AddressInUse`."""
 
 
 class ServeMount(ChangeRequest):
@@ -310,8 +312,10 @@ class ServeMount(ChangeRequest):
     no_address: bool = False
     """Remove the floating address and the gateway, so that the units use the head's network."""
     check_address: bool = False
-    """Refuse a new address with `AddressInUse` if another machine answers for it. Without this, the
-    request succeeds with a warning."""
+    """Refuse an address that is in use even while some hosts await their upgrade."""
+    force_address: bool = False
+    """Use the new address although it seems to be in use, as when a proxy or a cloud's network
+    answers for it. API: Otherwise the error is `AddressInUse`."""
     gateway: str | None = None
     """The default gateway of the floating address; empty for the head's gateway in that network.
     API: Omit it to keep the current one."""
