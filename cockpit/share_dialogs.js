@@ -16,7 +16,7 @@ const _ = cockpit.gettext;
 const ngettext = cockpit.ngettext;
 
 const NFS_OPTIONS = ["ro", "no_root_squash", "all_squash", "insecure"];
-const NO_ACCESS = { address: "", nfs: "", smb: false, time_machine: false, domain_join: "", dns: "", head: "" };
+const NO_ACCESS = { address: "", nfs: "", path: "", smb: false, time_machine: false, domain_join: "", dns: "", head: "" };
 const UID = /^\d{1,10}$/;
 
 // NFS networks are typed as for vastskyctl: NETWORK[,OPTION]...
@@ -44,6 +44,7 @@ const accessFields = ({ nfs }) => [
         error: unknownOption(nfs) !== undefined &&
             _("Separate networks by spaces. The options after a comma are ro, no_root_squash, all_squash and insecure."),
     },
+    nfs.trim() && { name: "path", label: _("NFS path (optional)"), help: _("What clients mount. Defaults to a slash and the share's name.") },
     { name: "smb", label: _("Serve over SMB"), kind: "checkbox", help: _("Clients log in as one of the share's users.") },
     { name: "time_machine", label: _("Time Machine (preview)"), kind: "checkbox", help: _("Needs SMB, and excludes NFS.") },
 ];
@@ -64,9 +65,9 @@ const joinOptions = ({ domain_join, dns }) => domain_join ? { domain_join, dns: 
 const isAccessValid = ({ address, nfs, smb }) =>
     address.trim() && (smb || nfsEntries(nfs).length > 0) && unknownOption(nfs) === undefined;
 
-const accessArguments = ({ address, nfs, smb, time_machine, domain_join, dns, head }) => [
+const accessArguments = ({ address, nfs, path, smb, time_machine, domain_join, dns, head }) => [
     "--address", address.trim() || "ADDRESS", ...repeatOption("--nfs", nfsEntries(nfs)), ...(smb ? ["--smb"] : []),
-    ...(time_machine ? ["--time-machine"] : []), ...(head ? ["--head", head] : []),
+    ...(path ? ["--path", path] : []), ...(time_machine ? ["--time-machine"] : []), ...(head ? ["--head", head] : []),
     ...(domain_join ? setArguments({ domain_join, dns }) : []),
 ];
 
@@ -93,10 +94,10 @@ export async function create() {
             encryptField(),
         ],
         valid: values => NAME.test(values.name) && parseSize(values.size) > 0 && isAccessValid(values),
-        request: ({ name, size, address, nfs, smb, time_machine, head, thin, encrypt, ...others }) => ({
+        request: ({ name, size, address, nfs, path, smb, time_machine, head, thin, encrypt, ...others }) => ({
             object: ROOT, member: "CreateShare", signature: "sts", values: [name, parseSize(size), address.trim()],
             options: api.compact({
-                nfs: parseNfs(nfs), smb, time_machine, head, ...joinOptions(others), ...layoutOptions(others), thin, encrypt,
+                nfs: parseNfs(nfs), path, smb, time_machine, head, ...joinOptions(others), ...layoutOptions(others), thin, encrypt,
             }),
         }),
         command: ({ name, size, thin, encrypt, ...others }) => [
@@ -119,8 +120,9 @@ export async function adopt(volume) {
         ],
         fields: values => [...accessFields(values), ...joinFields(values), !volume.head && automaticHeadField(heads)],
         valid: isAccessValid,
-        request: ({ address, nfs, smb, time_machine, head, ...others }) =>
-            volumeRequest(volume, "Share", "s", [address.trim()], { nfs: parseNfs(nfs), smb, time_machine, head, ...joinOptions(others) }),
+        request: ({ address, nfs, path, smb, time_machine, head, ...others }) =>
+            volumeRequest(volume, "Share", "s", [address.trim()],
+                { nfs: parseNfs(nfs), ...api.compact({ path }), smb, time_machine, head, ...joinOptions(others) }),
         command: values => ["share", "adopt", volume.name, ...accessArguments(values)],
         goTo: () => ["shares", volume.name],
     });
@@ -130,7 +132,7 @@ export async function adopt(volume) {
 export async function configure(share) {
     const heads = (await listHeads()).filter(each => each.id !== share.head);
     const before = {
-        address: share.address, nfs: share.nfs.map(nfsText).join(" "), smb: share.smb, gateway: share.gateway,
+        address: share.address, nfs: share.nfs.map(nfsText).join(" "), path: share.path ?? "/", smb: share.smb, gateway: share.gateway,
         standby: share.standby, time_machine: Boolean(share.time_machine), domain_join: "", dns: share.domain?.dns.join(" ") ?? "",
     };
     const changes = values => Object.fromEntries(Object.entries(values)
@@ -140,7 +142,10 @@ export async function configure(share) {
         title: format(_("Settings of share $0"), share.name),
         button: _("Save"),
         values: before,
-        intro: values => changes(values).address && h("p", null, _("Clients must mount the share again at its new address.")),
+        intro: values => [
+            changes(values).address && h("p", null, _("Clients must mount the share again at its new address.")),
+            changes(values).path && h("p", null, _("NFS clients must mount the share again at its new path.")),
+        ],
         fields: values => [
             ...accessFields(values),
             share.domain && { name: "domain_join", label: _("New join file (optional)"), kind: "file" },
@@ -148,7 +153,8 @@ export async function configure(share) {
             { name: "gateway", label: _("Gateway (optional)"), help: _("Defaults to the host's gateway in that network.") },
             heads.length > 0 && { name: "standby", label: _("Standby hosts"), kind: "checkboxes", options: standbyOptions(heads) },
         ],
-        valid: values => isAccessValid(values) && Object.keys(changes(values)).length > 0 && changes(values).dns !== "",
+        valid: values => isAccessValid(values) && Object.keys(changes(values)).length > 0 && changes(values).dns !== "" &&
+            changes(values).path !== "",
         request: values => {
             const { nfs, dns, ...others } = changes(values);
             const lists = { nfs: nfs === undefined ? null : parseNfs(nfs), dns: dns ? dnsServers(dns) : null };
@@ -160,9 +166,10 @@ export async function configure(share) {
 
 const listArguments = (name, values) => values.length ? repeatOption(`--${name}`, values) : [`--no-${name}`];
 
-const setArguments = ({ address, nfs, smb, time_machine, domain_join, dns, gateway, standby }) => [
+const setArguments = ({ address, nfs, path, smb, time_machine, domain_join, dns, gateway, standby }) => [
     address !== undefined && ["--address", address || "ADDRESS"],
     nfs !== undefined && listArguments("nfs", nfsEntries(nfs)),
+    path && ["--path", path],
     smb !== undefined && [smb ? "--smb" : "--no-smb"],
     time_machine !== undefined && [time_machine ? "--time-machine" : "--no-time-machine"],
     domain_join && ["--domain-join", "FILE"],

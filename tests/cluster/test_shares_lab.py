@@ -145,7 +145,7 @@ def test_a_share_is_usable_at_once_beside_the_heads_own_servers(cluster: Cluster
     own_state = output(head, OWN_STATE)
     reader = cluster[OTHER_CLIENT]
     share = LabShare(cluster, "docs", f"{HEADS} {BOTH} --nfs {reader.address()},ro")
-    assert f"{ADDRESS}:/" in share.output
+    assert f"{ADDRESS}:/{share.name} " in share.output
     share.mount_nfs(client)
     share.mount_smb(client)
     client.run(f"echo one >{NFS}/by-nfs && echo two >{SMB}/by-smb && echo three >>{NFS}/by-smb", 60)

@@ -41,7 +41,7 @@ def test_life_of_a_share(host: SimulatedHost, show: Show) -> None:
         "share create docs 40M --address 10.0.0.50/24 --nfs 10.0.0.0/24 --nfs 10.1.0.0/24,ro --smb",
     )
     page.click("Create")
-    page.shows("Share docs", "Serving", "mount -t nfs -o hard 10.0.0.50:/ /mnt")
+    page.shows("Share docs", "Serving", "mount -t nfs -o hard 10.0.0.50:/docs /mnt")
     page.shows("//10.0.0.50/docs", r"\\10.0.0.50\docs", "cannot log in until you add a user")
     page.find("tr", "10.1.0.0/24Read only")
     page.find("dl div", "Free40.0 MiB")
@@ -103,7 +103,7 @@ def test_an_existing_volume_is_shared(host: SimulatedHost, show: Show) -> None:
     page.fill("NFS client networks", "10.0.0.0/24,ro")
     assert_command(page, "share adopt old --address 10.0.0.52/24 --nfs 10.0.0.0/24,ro")
     page.click("Start sharing")
-    page.shows("Share old", "Serving", "mount -t nfs -o hard 10.0.0.52:/ /mnt")
+    page.shows("Share old", "Serving", "mount -t nfs -o hard 10.0.0.52:/old /mnt")
     assert not serving(host, "old").share.smb
 
 

@@ -42,7 +42,7 @@ async def test_a_share_is_created_fails_over_and_back_and_is_deleted(cluster: Si
     assert (serving.address, serving.mount.create) == (ADDRESS, False)
     view = await share_view(cluster)
     assert (view.state, view.head, view.standby) == ("serving", "n2", ("n1", "n3"))
-    assert (view.nfs_source, view.smb_source) == ("192.0.2.10:/", "//192.0.2.10/docs")
+    assert (view.nfs_source, view.smb_source) == ("192.0.2.10:/docs", "//192.0.2.10/docs")
     await cluster.do(requests.FailoverVolume(volume="docs", head="n3"))
     await cluster.until("n3 serves it", 30, lambda: served(cluster, "n3"))
     cluster.world.power_cut("n3")

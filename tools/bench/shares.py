@@ -124,7 +124,7 @@ def run(debs: Sequence[Path], rounds: int) -> None:
 
         head.run(NFS_SERVER, 120)
         share.mount_nfs(client)
-        mount_nfs(client, head.address(), REFERENCE)
+        mount_nfs(client, f"{head.address()}:/", REFERENCE)
         measure("NFS", client, NFS, rounds)
         head.run("rpc.nfsd 0 && exportfs -ua && systemctl stop reference-mountd", 60)
 

@@ -1,5 +1,7 @@
 """Shares in a lab: creating them, mounting them on another host, and timing their failover."""
 
+import json
+
 from tools.cluster.checks import require
 from tools.cluster.cluster import Cluster, Writer, clock_offset_s, eventually
 from tools.cluster.writer import BLOCK_BYTES
@@ -40,8 +42,11 @@ class LabShare:
         words = f"vastskyctl share user {command} {self.name} {user}"
         manager.run(words, 120, stdin=password.encode())
 
+    def nfs_source(self) -> str:
+        return nfs_source(self.cluster, self.name)
+
     def mount_nfs(self, client: Guest) -> None:
-        mount_nfs(client, self.address, NFS)
+        mount_nfs(client, self.nfs_source(), NFS)
 
     def mount_smb(self, client: Guest) -> None:
         mount_smb(client, f"//{self.address}/{self.name}", SMB)
@@ -78,9 +83,14 @@ def keep_neighbours(client: Guest) -> None:
     client.run("echo 1200000 | tee /proc/sys/net/ipv?/neigh/*/base_reachable_time_ms", 60)
 
 
-def mount_nfs(client: Guest, address: str, path: str) -> None:
+def nfs_source(cluster: Cluster, share: str) -> str:
+    """Asks the cluster, because an earlier release exports its shares at /."""
+    return str(json.loads(cluster.ctl(f"share show {share} --json").stdout)["nfs_source"])
+
+
+def mount_nfs(client: Guest, source: str, path: str) -> None:
     keep_neighbours(client)
-    client.run(f"mkdir -p {path} && mount -t nfs {address}:/ {path}", 120)
+    client.run(f"mkdir -p {path} && mount -t nfs {source} {path}", 120)
 
 
 def mount_smb(client: Guest, source: str, path: str, options: str = SMB_OPTIONS) -> None:

@@ -88,8 +88,8 @@ def test_directory_of_one_share_survives_a_power_cut(site: Cluster) -> None:
     create = example("share create claims").strip().replace("192.0.2.", "10.77.0.")
     first.run(f"{create.replace('500G', '64M')} --head {SECOND}", 240)
     listed = example("nfs.csi.k8s.io").partition("mountOptions: [")[2].partition("]")[0]
-    mount = f"mkdir -p /mnt/pod && mount -t nfs -o {listed.replace(' ', '')} 10.77.0.100:"
-    first.run(f"{mount}/ /mnt/pod && mkdir /mnt/pod/pvc-1 && umount /mnt/pod", 180)
+    mount = f"mkdir -p /mnt/pod && mount -t nfs -o {listed.replace(' ', '')} 10.77.0.100:/claims"
+    first.run(f"{mount} /mnt/pod && mkdir /mnt/pod/pvc-1 && umount /mnt/pod", 180)
     for guest in (first, second):
         guest.run(f"{mount}/pvc-1 /mnt/pod", 120)
     check_fs_group(first, second, "/mnt/pod")
@@ -156,7 +156,7 @@ def test_many_shares_fail_over_together(site: Cluster) -> None:
     for number, name in enumerate(names, 150):
         options = f"--nfs {NETWORK} --head {SECOND} --standby {FIRST}"
         site.ctl(f"share create {name} 16M --address 10.77.0.{number}/24 {options}", 240)
-        mount_nfs(client, f"10.77.0.{number}", f"/mnt/{name}")
+        mount_nfs(client, f"10.77.0.{number}:/{name}", f"/mnt/{name}")
         client.run(f"echo {name} >/mnt/{name}/file", 120)
     print(f"a share needs {(before_mib - available_mib()) / MANY:.0f} MiB of its head's memory")
     for name in names:

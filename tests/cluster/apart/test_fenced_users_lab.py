@@ -171,7 +171,7 @@ def test_known_users_are_released_without_a_reboot(cluster: Cluster) -> None:
     for name, use in RELEASED.items():
         begin(cluster, name, use)
     share = LabShare(cluster, SHARE, f"--head {HEAD} --standby {SUCCESSOR} --nfs 10.77.0.0/24")
-    mount_nfs(client, share.address, "/mnt/share")
+    mount_nfs(client, share.nfs_source(), "/mnt/share")
     client.run(FILE.replace("$M", "/mnt/share"), LIMIT_S)
     Counter(client, SHARE).start("/mnt/share/file")
     head.run(f"mount --mkdir -t tmpfs none {Path(BYSTANDER).parent}; sync -f /mnt/mount")

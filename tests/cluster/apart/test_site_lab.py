@@ -79,7 +79,7 @@ class Site(Cluster):
         keep_writing(self.writers)
 
     def mount_share(self):
-        mount_nfs(self[THIRD], f"[{SHARE_ADDRESS}]", NFS)
+        mount_nfs(self[THIRD], f"[{SHARE_ADDRESS}]:/docs", NFS)
 
     def wait_until_recovered(self):
         self.online(180)

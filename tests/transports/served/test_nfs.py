@@ -96,3 +96,27 @@ def test_special_characters_are_refused(text: str) -> None:
     for volume in (shared(nfs=(NfsNetwork(text),)), shared(name=text)):
         with pytest.raises(InvalidError):
             exports(volume)
+
+
+def test_files_below_the_root_have_their_volumes_id_and_the_root_is_read_only() -> None:
+    volume = shared(nfs=(NfsNetwork("192.0.2.0/24"),), path="/srv/docs", fsid="1234" * 6)
+    require_program("exportfs", "nfs-kernel-server")
+    with namespace() as host:
+        host.sh("""
+            for each in /run /var/lib/nfs /etc; do mount -nt tmpfs none $each; done
+            mkdir -p /run/nfs-root/srv/docs; touch /var/lib/nfs/etab
+        """)
+        host.path("/etc/exports").write_text(exports(volume))
+        table = dict(map(str.split, host.sh("exportfs -r; cat /var/lib/nfs/etab").splitlines()))
+    root, files = table["/run/nfs-root"], table["/run/nfs-root/srv/docs"]
+    assert "(ro," in root
+    assert ",fsid=0," in root
+    assert "(rw," in files
+    assert ",fsid=00000000-1234-1234-1234-123412341234," in files
+
+
+@pytest.mark.parametrize("text", [*INJECTIONS, "/a b", "/a/../b", "/a *(rw)", "a", "/a/"])
+def test_special_characters_in_a_path_are_refused(text: str) -> None:
+    for changes in ({"path": text, "fsid": "1"}, {"path": "/docs", "fsid": text + "x"}):
+        with pytest.raises(InvalidError):
+            exports(shared(nfs=(NfsNetwork("192.0.2.0/24"),), **changes))

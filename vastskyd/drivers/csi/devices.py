@@ -84,7 +84,7 @@ class Devices:
         """Returns the source of each NFS mount, by mount point."""
         lines = os.fsdecode(Path("/proc/self/mounts").read_bytes()).split("\n")
         rows = (line.split(" ") for line in lines)
-        return {unescape(row[1]): row[0] for row in rows if row[0].endswith(":/")}
+        return {unescape(row[1]): row[0] for row in rows if ":/" in row[0] and row[0][0] != "/"}
 
     def is_fenced(self, path: Path) -> bool:
         """Returns whether vastskyd has replaced the mounted device with an error target."""

@@ -134,9 +134,8 @@ async def view(host: claims.Host, volume: str) -> views.ShareView:
 
 
 async def stop(host: claims.Host, volume: str) -> None:
-    """Detaches a share that has no clients. Their mounts would hang, and later lead to the next
-    claim with that address. The head reports an unmount with a delay, and its successor knows of
-    a client only when that has reconnected."""
+    """Detaches a share that has no clients. Their mounts would hang. The head reports an unmount
+    with a delay, and its successor knows of a client only when that has reconnected."""
     now_s = asyncio.get_running_loop().time
     began_s, share = now_s(), await view(host, volume)
     head, is_interrupted = share.head, False

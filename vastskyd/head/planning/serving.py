@@ -85,7 +85,10 @@ def service_goal(
     objects = None if serving.mount.create else spec.objects
     if refusal or serving.mount.create:
         # It determines the options of mkfs and of the mount.
-        share = serving.share and Share(streams=serving.share.streams, domain=serving.domain)
+        share = serving.share and Share(
+            streams=serving.share.streams, domain=serving.domain, path=serving.share.path,
+            fsid=serving.share.fsid,
+        )  # fmt: skip
         path = serving.path if serving.path in allowed.mount_points else ""
         mount = msgspec.structs.replace(serving.mount, path=path)
         serving = Serving(initiators=(), user="", secret="", mount=mount, share=share)

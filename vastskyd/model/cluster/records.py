@@ -143,6 +143,9 @@ class Cluster(SparseRecord):
     """The head that has a copy of the only manager's records, and can take over."""
     renews_unasked: bool = False
     """A manager's departure has started the running renewal of the CA, and no user has asked."""
+    former_exports: tuple[tuple[str, VolumeId], ...] = ()
+    """The latest addresses at which shares have stopped serving NFS, with their volumes'
+    identities, oldest first."""
 
     @property
     def chosen_copies(self) -> int:

@@ -103,6 +103,11 @@ class Share(SparseRecord):
     them, and records that itself, so that its clones and backups are served alike."""
     time_machine: bool = False
     domain: Domain | None = None
+    path: str = ""
+    """Where NFS clients find the files. Empty: they are the NFS root, whose file handle is the same
+    in every share."""
+    fsid: str = ""
+    """With `path`: the volume's identity, which becomes part of each file handle."""
 
     @property
     def protocols(self) -> tuple[str, ...]:

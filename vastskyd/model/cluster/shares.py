@@ -37,6 +37,9 @@ _RESERVED_UIDS: Final = (65534, 65535)
 _USER: Final = re.compile(r"[a-z_][a-z0-9._-]{0,31}")
 _NETWORK: Final = re.compile(r"[0-9A-Fa-f.:]{2,45}(/[0-9]{1,3}|/255[0-9.]{6,12})?")
 _NT_HASH: Final = re.compile(r"[0-9A-Fa-f]{32}")
+_PATH_LENGTH_MAX: Final = 128
+_PATH: Final = re.compile(r"(/(?!\.\.?(/|\Z))[A-Za-z0-9_.@+-]+)*")
+_FSID: Final = re.compile(r"[0-9a-f]{1,32}")
 
 
 def share_name(text: str) -> str:
@@ -108,6 +111,22 @@ def nfs_network(text: str) -> str:
     return str(found.network)
 
 
+def export_path(text: str) -> str:
+    """Returns the value for `Share.path`, or raises InvalidError.
+
+    >>> export_path("/srv/docs/"), export_path("/")
+    ('/srv/docs', '')
+    """
+    path = text.removesuffix("/")
+    if not text or len(path) > _PATH_LENGTH_MAX or not _PATH.fullmatch(path):
+        raise InvalidError(
+            f"{text[:80]!r} cannot be the path of an export",
+            hint=f"write / or an absolute path such as /srv/docs, of at most {_PATH_LENGTH_MAX}"
+            " letters, digits and the characters _.@+-, and without . or .. as a directory",
+        )
+    return path
+
+
 def nfs_text(access: NfsNetwork) -> str:
     """Formats a network with its options as `vastskyctl share` accepts them.
 
@@ -158,6 +177,8 @@ def check_share(name: str, share: Share) -> None:
             f"a share can have at most {USERS_MAX} users", hint="remove users that are not needed"
         )
     _check_domain(share)
+    if share.path and (export_path(share.path) != share.path or not _FSID.fullmatch(share.fsid)):
+        raise InvalidError("the path or the file system ID of the export is malformed")
     if share.time_machine and share.nfs:
         raise InvalidError(
             "a share for Time Machine cannot serve NFS, whose clients would not see its locks",

@@ -86,7 +86,8 @@ def units(volume: ServedVolume) -> tuple[str, ...]:
 def needs_remount(old: ServedVolume, new: ServedVolume) -> bool:
     def identity(volume: ServedVolume) -> tuple[object, ...]:
         mount, is_share = volume.serving.mount or Mount(), volume.serving.share is not None
-        placement = volume.mount_point, mount.options
+        # Only an unmount replaces the steps, and those of the previous release know no path.
+        placement = volume.mount_point, mount.options, (volume.serving.share or Share()).path
         return volume.device, placement, volume.history, mount.owner, is_share
 
     return (
@@ -187,6 +188,8 @@ def _variables(volume: ServedVolume) -> dict[str, str]:
         "IN_NAMESPACE": "yes" if has_namespace(volume) else "",
         "HOST_NETWORK_IP": host_network_ip(volume),
         "S3_PORT": "" if volume.objects is None else str(volume.objects.s3_port),
+        "NFS_ROOT": nfs.ROOT,
+        "NFS_PATH": (serving.share or Share()).path,
     } | (_blank_check(volume) if mount.if_blank else {})
 
 

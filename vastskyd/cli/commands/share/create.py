@@ -12,7 +12,7 @@ from vastskyd.cli.commands.volume.group import WithSize, size_argument
 from vastskyd.cli.commands.volume.layout_options import Shape, layout_options
 from vastskyd.cli.completion import class_names
 from vastskyd.cli.connect import connect, files_unless_present
-from vastskyd.cli.options import NETWORK, Choice, RequestOptions, job_options, option
+from vastskyd.cli.options import NETWORK, Choice, RequestOptions, job_options, not_empty, option
 from vastskyd.cli.output.share import show_started
 from vastskyd.cli.output.watch import print_answer
 from vastskyd.cli.secrets import file_option
@@ -29,6 +29,8 @@ def _share_options(command: Callable[..., None]) -> Callable[..., None]:
             help="Allow NFS clients in this network. The options are `ro` (read-only),"
             " `no_root_squash` (do not map root to nobody), `all_squash` (map all users to nobody)"
             " and `insecure` (allow source ports above 1023).")  # fmt: skip
+    @option("--path", field=requests.NewShare.path, metavar="PATH", callback=not_empty,
+            default_text="/NAME")  # fmt: skip
     @option("--smb", field=requests.NewShare.smb, is_flag=True)
     @option("--time-machine", is_flag=True,
             help="Serve SMB, also for Time Machine (preview). This excludes NFS.")  # fmt: skip
@@ -45,6 +47,7 @@ def _share_options(command: Callable[..., None]) -> Callable[..., None]:
         address: str,
         force_address: bool,
         nfs: tuple[views.NfsAccess, ...],
+        path: str | None,
         smb: bool,
         time_machine: bool,
         domain_join: str | None,
@@ -57,7 +60,7 @@ def _share_options(command: Callable[..., None]) -> Callable[..., None]:
         if not (nfs or smb):
             raise click.UsageError("use --nfs NETWORK, --smb or both")
         settings = {"address": address, "nfs": nfs, "smb": smb, "gateway": gateway}
-        settings |= {"force_address": force_address}
+        settings |= {"force_address": force_address, "path": path or ""}
         named = requests.ShareVolume(volume=str(others["name"]), address=address)
         with files_unless_present(f"share {named.volume}", named):
             settings |= {"domain_join": join_text(domain_join), "dns": dns}

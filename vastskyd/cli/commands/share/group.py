@@ -82,6 +82,7 @@ def show(name: str, watch: bool) -> None:
 @option("--remove-nfs", field=requests.SetShare.remove_nfs, multiple=True, metavar=NETWORK,
         callback=nfs_networks)  # fmt: skip
 @option("--no-nfs", is_flag=True, help="Turn NFS off.")
+@option("--path", field=requests.SetShare.path, metavar="PATH", callback=not_empty)
 @option("--smb", is_flag=True, help="Turn SMB on.")
 @option("--no-smb", is_flag=True, help="Turn SMB off. The users are kept.")
 @option("--time-machine", is_flag=True,
@@ -102,6 +103,7 @@ def set_(
     add_nfs: tuple[views.NfsAccess, ...],
     remove_nfs: tuple[views.NfsAccess, ...],
     no_nfs: bool,
+    path: str | None,
     smb: bool,
     no_smb: bool,
     time_machine: bool,
@@ -138,6 +140,7 @@ def set_(
         nfs=nfs if nfs or no_nfs else None,
         add_nfs=add_nfs,
         remove_nfs=tuple(each.network for each in remove_nfs),
+        path=path or "",
         smb=smb if smb or no_smb else None,
         time_machine=time_machine if time_machine or no_time_machine else None,
         domain_join=join_text(domain_join),

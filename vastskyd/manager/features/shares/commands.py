@@ -15,6 +15,12 @@ from vastskyd.manager.commands.service_checks import (
 from vastskyd.manager.commands.service_heads import choose_heads, with_head
 from vastskyd.manager.commands.volumes import attach_volume, create_volume, detach_volume
 from vastskyd.manager.features.shares.domain import changed_domain, check_dns, new_domain
+from vastskyd.manager.features.shares.exports import (
+    check_former_clients,
+    remember_export,
+    with_first_path,
+    with_path,
+)
 from vastskyd.manager.features.shares.rules import start_share_job
 from vastskyd.manager.features.shares.state import find_share, is_share
 from vastskyd.manager.rules.deletion import check_deletion, check_no_clones
@@ -101,6 +107,7 @@ def _record_share(
         streams=True,
         time_machine=request.time_machine,
     )
+    share = with_first_path(context, volume, share, request.path)
     _check(volume.name, address, share)
     serving = Serving(
         initiators=(),
@@ -111,6 +118,7 @@ def _record_share(
         mount=mount,
         share=share,
     )
+    check_former_clients(context, volume, serving, force=request.force_address)
     volume = msgspec.structs.replace(volume, serving=serving)
     heads = choose_heads(context, volume, request.head, request.standby)
     volume = msgspec.structs.replace(volume, standby=heads)
@@ -131,11 +139,15 @@ def set_share(context: PlanningContext, request: requests.SetShare) -> Job:
         time_machine=old.time_machine if request.time_machine is None else request.time_machine,
         domain=changed_domain(context, volume.name, old.domain, request),
     )
+    if request.path:
+        share = with_path(volume, share, request.path)
     _check(volume.name, address, share)
     gateway = serving.gateway if request.gateway is None else request.gateway
     serving = msgspec.structs.replace(
         serving, address=address, gateway=checked_gateway(address, gateway), share=share
     )
+    check_former_clients(context, volume, serving, force=request.force_address)
+    remember_export(context, volume, serving)
     changed = msgspec.structs.replace(volume, serving=serving)
     if request.standby is not None:
         heads = with_head(context, volume, request.standby)
@@ -222,7 +234,7 @@ def _check(name: str, address: str, share: Share) -> None:
 def _summary(address: str, share: Share) -> str:
     parts = [f"address {address}"]
     if share.nfs:
-        parts.append(f"NFS for {' '.join(map(nfs_text, share.nfs))}")
+        parts.append(f"NFS for {' '.join(map(nfs_text, share.nfs))} at {share.path or '/'}")
     if share.smb:
         parts.append("SMB with Time Machine" if share.time_machine else "SMB")
     if share.domain:
@@ -256,6 +268,7 @@ def delete_share(context: PlanningContext, request: requests.DeleteShare) -> Job
 
 
 def _remove_share(context: PlanningContext, volume: Volume) -> None:
+    remember_export(context, volume)
     context.records.update(volume, serving=None)
     context.event(Severity.INFO, "share-removed", volume.id, f"share {volume.name} is removed")
 

@@ -1,6 +1,6 @@
 """Registers shares with the manager."""
 
-from vastskyd.manager.features.shares import commands, recovery, rules, users, views
+from vastskyd.manager.features.shares import commands, exports, recovery, rules, users, views
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.extension import Extension, Phase
 from vastskyd.model.api import requests
@@ -21,6 +21,7 @@ SHARES = Extension[PlanningContext](
     rules={Phase.SERVICES: (rules.follow_shares,)},
     check_request=commands.check_rename,
     on_created=rules.attach_new_share,
+    on_deleted=exports.remember_export,
     recover_volume=recovery.recover_share,
     finish_recovery=recovery.stopped_shares,
 )

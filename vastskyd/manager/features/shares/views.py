@@ -51,6 +51,7 @@ def _view(context: PlanningContext, volume: Volume) -> ShareView:
     elif awaits_start(context, volume):
         message = "the cluster is stopped"
     domain = None if share.domain is None else _domain_view(share.domain)
+    host, path = f"[{serving.ip}]" if ":" in serving.ip else serving.ip, share.path or "/"
     return ShareView(
         id=volume.id,
         name=volume.name,
@@ -74,8 +75,7 @@ def _view(context: PlanningContext, volume: Volume) -> ShareView:
         clients=report.clients,
         used_bytes=report.used_bytes,
         free_bytes=report.free_bytes,
-        nfs_source=(f"[{serving.ip}]:/" if ":" in serving.ip else f"{serving.ip}:/")
-        if share.nfs
-        else "",
+        path=path,
+        nfs_source=f"{host}:{path}" if share.nfs else "",
         smb_source=f"//{domain.host if domain else serving.ip}/{volume.name}" if share.smb else "",
     )

@@ -31,6 +31,9 @@ class NewShare(JobRequest, kw_only=True):
     nfs: tuple[NfsAccess, ...] = ()
     """The networks that may mount the share over NFS. API: Each has `network`, and optionally
     `read_only`, `root_squash`, `all_squash` and `insecure`."""
+    path: str = ""
+    """The path that NFS clients mount. With `/`, a client that still mounts an earlier share at the
+    same address would reach this one's files. API: Empty for `/NAME`."""
     smb: bool = False
     """Serve the share to its users over SMB."""
     time_machine: bool = False
@@ -101,6 +104,8 @@ class SetShare(JobRequest):
     """Add NFS networks, or change their options."""
     remove_nfs: tuple[str, ...] = ()
     """Remove an NFS network."""
+    path: str = ""
+    """A new path for NFS clients, which must mount the share again. This restarts the share."""
     smb: bool | None = None
     """Turn SMB on or off. The users are kept."""
     address: str = ""

@@ -84,7 +84,7 @@ class ShareView(Record):
     clients: int
     """The number of client addresses that have a TCP connection to the share."""
     nfs_source: str
-    """What NFS clients mount, such as `192.0.2.10:/`; empty if NFS is off."""
+    """What NFS clients mount, such as `192.0.2.10:/docs`; empty if NFS is off."""
     smb_source: str
     """What SMB clients mount, such as `//192.0.2.10/docs`; empty if SMB is off."""
     used_bytes: int = 0
@@ -97,6 +97,8 @@ class ShareView(Record):
     """The domain whose users can log in, if any."""
     errors: tuple[Problem, ...] = ()
     """The errors of the volume, as in VolumeView."""
+    path: str = "/"
+    """The path that NFS clients mount."""
 
 
 class ShareList(Record):

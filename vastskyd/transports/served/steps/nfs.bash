@@ -68,6 +68,14 @@ check_top_directory() {
         "move everything in $MOUNT except files, state and lost+found into files, or off the volume"
 }
 
+# Every server's root has the same file handle, so a stale mount of another share must find no files
+# there. It is a file system of its own, because clients can guess the handles of its other files.
+mount_export() {
+    [[ -n $NFS_PATH ]] || return 0
+    must "mount the NFS root" mount -t tmpfs -o mode=755,size=64k,X-mount.mkdir nfs-root "$NFS_ROOT"
+    must "mount the files at $NFS_PATH" mount --bind -o X-mount.mkdir "$MOUNT/files" "$NFS_ROOT$NFS_PATH"
+}
+
 # Runs in the unit's own mount namespace. It uses the files of nfsd(7) because rpc.nfsd would also
 # set the grace time of the host's lock manager.
 nfs_run() {
@@ -78,6 +86,7 @@ nfs_run() {
     : >/var/lib/nfs/etab
     must "mount the nfsd file system" mount -t nfsd nfsd "$nfsd"
     must "mount rpc_pipefs" mount -t rpc_pipefs -o X-mount.mkdir sunrpc "$pipes"
+    mount_export
     trap 'echo 0 >/proc/fs/nfsd/threads' EXIT
     trap 'expire_absent_clients; exit 0' TERM
     nfsdcld --foreground --pipefsdir "$pipes" --storagedir "$MOUNT/state/nfs" 2> >(log_tracker) &

@@ -1,0 +1,67 @@
+"""Keeps a client's mount of one share from reaching the next share at that address."""
+
+from msgspec.structs import replace
+
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.upgrade import is_upgraded, require_this_release
+from vastskyd.model.cluster.records import Volume
+from vastskyd.model.cluster.serving import Serving, Share
+from vastskyd.model.cluster.shares import export_path
+from vastskyd.model.errors import AddressInUseError
+
+_REMEMBERED_MAX = 512
+
+
+def with_path(volume: Volume, share: Share, text: str) -> Share:
+    path = export_path(text)
+    return replace(share, path=path, fsid=volume.repository if path else "")
+
+
+def with_first_path(context: PlanningContext, volume: Volume, share: Share, text: str) -> Share:
+    """A head of the previous release would export the files at / whatever their path."""
+    if text:
+        return with_path(volume, share, text)
+    if is_upgraded(context):
+        require_this_release(context)
+        return with_path(volume, share, f"/{volume.name}")
+    if share.nfs:
+        context.warnings.append(
+            f"share {volume.name} is exported at / instead of /{volume.name}, because some hosts"
+            " await their upgrade"
+        )
+    return share
+
+
+def check_former_clients(
+    context: PlanningContext, volume: Volume, new: Serving, *, force: bool
+) -> None:
+    """Refuses to begin an export at / where another share's clients may still have a mount."""
+    ip = _root_address(new)
+    if force or not ip or ip == _root_address(volume.serving):
+        return
+    former = context.records.the_cluster().former_exports
+    if not any(address == ip and owner != volume.repository for address, owner in former):
+        return
+    raise AddressInUseError(
+        f"another share has served NFS at {ip}, and a client that still mounts it would reach the"
+        f" files of {volume.name}",
+        hint=f"choose another address, or --path /{volume.name}; if no client has such a mount,"
+        " add --force-address",
+    )
+
+
+def remember_export(context: PlanningContext, volume: Volume, new: Serving | None = None) -> None:
+    """Records the share's address if it no longer serves NFS there with the `new` settings."""
+    ip = _nfs_address(volume.serving)
+    if ip and ip != _nfs_address(new):
+        cluster, entry = context.records.the_cluster(), (ip, volume.repository)
+        former = (*(each for each in cluster.former_exports if each != entry), entry)
+        context.records.update(cluster, former_exports=former[-_REMEMBERED_MAX:])
+
+
+def _nfs_address(serving: Serving | None) -> str:
+    return serving.ip if serving and serving.share and serving.share.nfs else ""
+
+
+def _root_address(serving: Serving | None) -> str:
+    return "" if serving and serving.share and serving.share.path else _nfs_address(serving)
