@@ -61,6 +61,7 @@ AREAS = {
     "shares": Area(
         "share served/ serving.py volume_serv vastsky-smb@ tickle@ vastsky-nfs@"
         " vastsky-mount@ vastsky-net@ vastsky-address@ vastsky-leases vastsky-trim@"
+        " vastsky-guard vastsky-withdraw derived/guards.py"
         " needs.py readiness.py checklists.py standby_checks.py standby_heads.py",
         "/test_share_ /test_shares_ /test_serve_ /test_standby_heads_ /test_recipe_compose_"
         " /test_recipe_postgresql_ /test_stock_services_ /test_groups_lab",

@@ -254,6 +254,10 @@ if [ $1 -eq 0 ]; then
     %{_libexecdir}/vastskyd/refuse-removal || exit 1
 fi
 %systemd_preun vastskyd.service vastsky-notify.service
+# After vastskyd has stopped, because it would restore the guards.
+if [ $1 -eq 0 ]; then
+    %{_libexecdir}/vastskyd/remove-guards
+fi
 
 %postun
 %systemd_postun_with_restart vastskyd.service

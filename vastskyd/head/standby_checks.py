@@ -1,4 +1,5 @@
-"""Checks whether this head could take over the volumes for which it stands by.
+"""Checks whether this head could take over the volumes for which it stands by, and guards their
+paths and units meanwhile.
 
 The head keeps its checklist and the age of each finding, so that a new leader learns both from the
 first report, in time for the failover of its predecessor's volumes.
@@ -30,6 +31,7 @@ LINKS_AGAIN_S = 4.0
 CHECK_AGAIN_S = 20.0
 # `volume serve` refuses a mount point by this report, so a repair must show soon.
 MOUNT_POINTS_AGAIN_S = 2.0
+GUARDS_AGAIN_S = 10.0
 _ROUTES_AT_ONCE, _FAULTS_MAX = 64, 256
 
 
@@ -55,6 +57,12 @@ class StandbyChecks:
         self._since_s: dict[Unmet | RouteFault, float] = {}
         self._mount_points: tuple[str, ...] = ()
         self._has_new_paths = asyncio.Event()
+        self._allowed_units: tuple[str, ...] = ()
+        self._has_new_guards = asyncio.Event()
+
+    def set_allowed_units(self, units: tuple[str, ...]) -> None:
+        self._allowed_units = units
+        self._has_new_guards.set()
 
     def set_mount_points(self, paths: tuple[str, ...]) -> None:
         self._mount_points = paths
@@ -63,6 +71,7 @@ class StandbyChecks:
     def set_checklist(self, checklist: Checklist, digest: str) -> None:
         self._checklist = checklist
         self._is_new.set()
+        self._has_new_guards.set()
         self._publish(checklist=digest)
 
     async def follow_links(self) -> None:
@@ -78,6 +87,18 @@ class StandbyChecks:
         states = tuple(await self._target.inspect_mount_points(paths)) if paths else ()
         if states != self._report.mount_points:
             self._publish(mount_points=states)
+
+    async def follow_guards(self) -> None:
+        """Only the head's own settings let the manager keep one of its units from starting."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(GUARDS_AGAIN_S):
+                await self._has_new_guards.wait()
+        self._has_new_guards.clear()
+        kept = [e for e in await self._target.conditions() if e not in self._checklist.released]
+        latest = {each.unit: each for each in (*kept, *self._checklist.conditions)}
+        guards = await self._target.guard([latest[u] for u in self._allowed_units if u in latest])
+        if guards != self._report.guards:
+            self._publish(guards=guards)
 
     async def follow_checklist(self) -> None:
         with suppress(TimeoutError):

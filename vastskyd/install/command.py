@@ -98,6 +98,7 @@ class Installer:
         if not has_package and self.root / "usr/local" / _UNIT in present:
             if is_live:
                 self._command("systemctl", "disable", "--now", "vastskyd.service")
+                self._try("sh", str(self.environment().source / "packaging/remove-guards"))
             else:
                 self._try("systemctl", "disable", "vastskyd.service")
         for path in present:

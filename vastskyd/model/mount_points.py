@@ -31,6 +31,11 @@ def overlap(one: str, other: str) -> bool:
     return f"{one}/".startswith(f"{other}/") or f"{other}/".startswith(f"{one}/")
 
 
+def is_plain_path(text: str) -> bool:
+    """Returns whether the text is an absolute path that needs no quoting."""
+    return bool(_PATH.fullmatch(text))
+
+
 def checked_mount_point(text: str) -> str:
     """Returns the path without a trailing slash, or raises InvalidError."""
     path = text.removesuffix("/")

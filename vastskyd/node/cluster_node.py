@@ -283,9 +283,11 @@ class ClusterNode:
         self._agent.add_loop("checking links", self._checks.follow_links)
         self._agent.add_loop("checking readiness", self._checks.follow_checklist)
         self._agent.add_loop("checking mount points", self._checks.follow_mount_points)
+        self._agent.add_loop("guarding mount points", self._checks.follow_guards)
         head.set_leg_timeouts(tuning.leg_timeout_s, tuning.parity_leg_timeout_s)
         head.set_allowed(tuning.allowed_units, tuning.allowed_mount_points)
         self._checks.set_mount_points(tuning.allowed_mount_points)
+        self._checks.set_allowed_units(tuning.allowed_units)
         return head
 
     def _make_manager(self, ports: Ports, policy: Policy) -> "ManagerSupervisor | None":
@@ -374,6 +376,7 @@ class ClusterNode:
             self._head.set_leg_timeouts(tuning.leg_timeout_s, tuning.parity_leg_timeout_s)
             self._head.set_allowed(tuning.allowed_units, tuning.allowed_mount_points)
             self._checks.set_mount_points(tuning.allowed_mount_points)
+            self._checks.set_allowed_units(tuning.allowed_units)
         if self._storage is not None:
             self._storage.set_smart_interval(tuning.smart_interval_s)
             self._storage.set_zeroing_rate(tuning.zeroing_bytes_s)

@@ -14,7 +14,14 @@ from vastskyd.model.cluster.objects.services import GatewayReport, LocatedVersio
 from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.errors import DeviceError
 from vastskyd.model.ids import VolumeId
-from vastskyd.model.state.needs import Account, MountPointState, Need, Unmet
+from vastskyd.model.state.needs import (
+    Account,
+    GuardReport,
+    MountPointState,
+    Need,
+    UnitCondition,
+    Unmet,
+)
 
 
 class PreviousVersion(msgspec.Struct, frozen=True):
@@ -192,6 +199,14 @@ class VolumeTarget(Protocol):
 
     async def inspect_mount_points(self, paths: Sequence[str]) -> list[MountPointState]:
         """Returns the state of those paths that overlap no served volume. It accesses no volume."""
+
+    async def conditions(self) -> tuple[UnitCondition, ...]:
+        """Returns the conditions that `guard` has given to units. They survive a reboot."""
+
+    async def guard(self, conditions: Sequence[UnitCondition]) -> GuardReport:
+        """Gives units exactly these conditions, and makes the unused default mount points refuse
+        writes. No condition keeps `serve` from starting a unit. Heads call this every few seconds,
+        so it starts a process only for a change. It accesses no volume."""
 
     async def serve(self, volume: ServedVolume) -> str:
         """Starts the steps that are not running, and then returns `ServiceStatus.idle`.

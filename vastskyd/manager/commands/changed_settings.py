@@ -145,6 +145,7 @@ def _of_serving(serving: Serving) -> Settings:
             + " insecure" * each.insecure
             for each in (share.nfs if share else ())
         ),
+        "NFS path": share and (share.path or "/"),
         "SMB": share and share.smb,
         "SMB users": share and tuple(u.name + " read-only" * u.read_only for u in share.users),
         "Time Machine": share and share.time_machine,

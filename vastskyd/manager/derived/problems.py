@@ -7,6 +7,7 @@ from typing import Protocol
 import msgspec
 
 from vastskyd.manager.derived.fault_tolerance import managers_down
+from vastskyd.manager.derived.guards import guard_problems
 from vastskyd.manager.derived.health import (
     GOOD,
     Health,
@@ -194,6 +195,8 @@ def _of_standby_heads(context: PlanningContext) -> Iterator[Problem]:
     for head, message, hint in unready_heads(context):
         problem = reporter(SubjectType.NODE, head, head)
         yield problem(ProblemKind.STANDBY_UNREADY, message, hint)
+    for head, kind, message, hint in guard_problems(context):
+        yield reporter(SubjectType.NODE, head, head)(kind, message, hint)
 
 
 def _of_stop(context: PlanningContext) -> Iterator[Problem]:

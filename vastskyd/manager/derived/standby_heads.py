@@ -9,6 +9,7 @@ from itertools import islice
 
 from msgspec.structs import replace
 
+from vastskyd.manager.derived.guards import conditions_by_head, released_conditions
 from vastskyd.manager.rules.readiness import HeadObstacle, obstacles, port_faults
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.space.shortage import join_names
@@ -40,14 +41,20 @@ def checklists(context: PlanningContext) -> dict[NodeId, SetChecklist]:
     stores = (nodes[each] for each in sorted(indexes.disks_of) if each in nodes)
     hosts = tuple(StorageHost(node=n.id, addresses=n.addresses, port=n.port) for n in stores)
     hosts_digest, found = digest_of(Checklist(hosts=hosts)), {}
+    conditions = conditions_by_head(context)
     for head, node in nodes.items():
         status = context.node_status[head]
         if not (status.online and status.fresh and status.report and status.report.readiness):
             continue
         alias = head if ANY_HEAD in nodes else ANY_HEAD
         ports = {data_port(node, each) for each in transports[head] | transports[alias]}
-        own = Checklist(needs=tuple(sorted(needs[head] | needs[alias])), ports=tuple(sorted(ports)))
-        digest = digest_of(own) + hosts_digest if ports or own.needs else ""
+        own = Checklist(
+            needs=tuple(sorted(needs[head] | needs[alias])),
+            ports=tuple(sorted(ports)),
+            conditions=tuple(sorted(conditions[head] | conditions[alias])),
+            released=released_conditions(context, head),
+        )
+        digest = digest_of(own) + hosts_digest if own != Checklist() else ""
         if digest != status.report.readiness.checklist:
             found[head] = SetChecklist(checklist=replace(own, hosts=hosts), digest=digest)
     return found

@@ -445,6 +445,21 @@ class ProblemKind(StrEnum):
         " for a unit to stop. The head keeps waiting.",
         phrases=("have been starting on", "are waiting for a unit to stop"),
     )
+    FILES_MISPLACED = Row(
+        "files-misplaced",
+        Severity.WARNING,
+        Remedy.SERVICES,
+        "A program has written below /srv/vastsky on a head that lacked the volume.",
+        phrases=("that were meant for a volume",),
+    )
+    MOUNT_UNGUARDED = Row(
+        "mount-unguarded",
+        Severity.WARNING,
+        Remedy.SERVICES,
+        "A head cannot keep programs from writing to an unused mount point, or a unit from starting"
+        " without its volume.",
+        phrases=("can write to … without its volume", "cannot update the start condition"),
+    )
     FLOATING_ADDRESS = Row(
         "floating-address",
         Severity.WARNING,

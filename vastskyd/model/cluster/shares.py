@@ -14,6 +14,7 @@ from typing import Final
 from vastskyd.model.cluster.serving import NfsNetwork, Share
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.ids import volume_name
+from vastskyd.model.mount_points import is_plain_path
 
 USERS_MAX: Final = 100
 NETWORKS_MAX: Final = 32
@@ -38,7 +39,6 @@ _USER: Final = re.compile(r"[a-z_][a-z0-9._-]{0,31}")
 _NETWORK: Final = re.compile(r"[0-9A-Fa-f.:]{2,45}(/[0-9]{1,3}|/255[0-9.]{6,12})?")
 _NT_HASH: Final = re.compile(r"[0-9A-Fa-f]{32}")
 _PATH_LENGTH_MAX: Final = 128
-_PATH: Final = re.compile(r"(/(?!\.\.?(/|\Z))[A-Za-z0-9_.@+-]+)*")
 _FSID: Final = re.compile(r"[0-9a-f]{1,32}")
 
 
@@ -118,7 +118,7 @@ def export_path(text: str) -> str:
     ('/srv/docs', '')
     """
     path = text.removesuffix("/")
-    if not text or len(path) > _PATH_LENGTH_MAX or not _PATH.fullmatch(path):
+    if text != "/" and (len(path) > _PATH_LENGTH_MAX or not is_plain_path(path)):
         raise InvalidError(
             f"{text[:80]!r} cannot be the path of an export",
             hint=f"write / or an absolute path such as /srv/docs, of at most {_PATH_LENGTH_MAX}"

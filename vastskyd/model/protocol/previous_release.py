@@ -3,7 +3,7 @@
 Recording a release changes `RELEASE`, empties `NEW`, and deletes the other names with their uses.
 """
 
-from collections.abc import Container
+from collections.abc import Callable, Container
 from typing import Final
 
 RELEASE: Final = "0.10.0"
@@ -43,3 +43,9 @@ def reverted_revision(reported: int, current: int) -> int:
 def has_other_digest(digest: str) -> bool:
     """Returns whether its leader has stored this digest of a request, which cannot be compared."""
     return not digest.startswith("sha256:")
+
+
+def cannot_create_mount_point(has_marker: Callable[[str], bool]) -> bool:
+    """Returns whether its steps have failed before the mount. They would fail forever, because
+    they do not lift the immutable flag of /srv/vastsky."""
+    return has_marker("problem") and not (has_marker("mounted") or has_marker("announced"))

@@ -45,12 +45,24 @@ class StorageHost(Record):
     port: int
 
 
+class UnitCondition(Record, order=True):
+    """A unit may start only while a file system is mounted at the path."""
+
+    unit: str
+    path: str
+
+
 class Checklist(SparseRecord):
     """What a head checks: its needs, and each of the ports on each of the hosts."""
 
     needs: tuple[Need, ...] = ()
     ports: tuple[int, ...] = ()
     hosts: tuple[StorageHost, ...] = ()
+    conditions: tuple[UnitCondition, ...] = ()
+    """Those that it adds. They outlast the list, because a volume has no units while its service's
+    package is upgraded."""
+    released: tuple[UnitCondition, ...] = ()
+    """Those that it removes, because no volume is served at their paths."""
 
 
 class Unmet(SparseRecord):
@@ -124,6 +136,18 @@ class MountPointState(SparseRecord):
         return f"on {head}, {_FAULT_TEXTS[self.fault][1].format(at=self.at)}" if self.fault else ""
 
 
+class GuardReport(SparseRecord):
+    """What keeps a head's programs from using its own disk instead of an absent volume."""
+
+    conditions: tuple[UnitCondition, ...] = ()
+    unguarded: tuple[str, ...] = ()
+    """The units whose conditions cannot be written or removed."""
+    unsealed: tuple[str, ...] = ()
+    """Some of the directories that cannot be made immutable."""
+    misplaced: tuple[str, ...] = ()
+    """Some of the directories on its own disk that have files which were meant for a volume."""
+
+
 class ReadinessReport(SparseRecord):
     linked: tuple[str, ...] | None = None
     """The networks in which the head has an interface with a carrier; None if unknown."""
@@ -134,6 +158,7 @@ class ReadinessReport(SparseRecord):
     """The part of `found` that every check has confirmed for LASTING_S."""
     mount_points: tuple[MountPointState, ...] = ()
     accounts: tuple[Account, ...] = ()
+    guards: GuardReport = GuardReport()
 
 
 class Requirements(NamedTuple):

@@ -17,7 +17,7 @@ import msgspec
 from vastskyd.model.api.views.shares import ShareSession
 from vastskyd.model.errors import DeviceError, LateError, NotFoundError
 from vastskyd.model.ids import VolumeId
-from vastskyd.model.state.needs import Account, MountPointState
+from vastskyd.model.state.needs import Account, GuardReport, MountPointState
 from vastskyd.model.units import GRAIN_BYTES
 from vastskyd.ports.volume_target import ServedVolume
 from vastskyd.simulator.kernel.contents import Contents
@@ -270,6 +270,7 @@ class KernelState:
         self.broken_units: set[str] = set()
         self.not_installed: set[str] = set()  # units, users, programs and kernel modules
         self.mount_points: dict[str, MountPointState] = {}  # those with files or a fault
+        self.guards = GuardReport()
         self.accounts: list[Account] = []
         self.rejected_options: set[str] = set()  # of mounts
         self.missing_packages: dict[str, str] = {}

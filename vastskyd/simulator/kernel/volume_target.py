@@ -13,7 +13,15 @@ from vastskyd.model.api.views.shares import ShareSession
 from vastskyd.model.cluster.objects.services import LocatedVersion
 from vastskyd.model.errors import BusyError, DeviceError
 from vastskyd.model.ids import VolumeId
-from vastskyd.model.state.needs import Account, MountPointState, Need, Unmet, service_needs
+from vastskyd.model.state.needs import (
+    Account,
+    GuardReport,
+    MountPointState,
+    Need,
+    UnitCondition,
+    Unmet,
+    service_needs,
+)
 from vastskyd.model.units import GRAIN_BYTES
 from vastskyd.ports.volume_target import (
     CommonFaultError,
@@ -132,6 +140,15 @@ class FakeVolumeTarget:
         self._door.check()
         served = {each.mount_point for each in self._kernel.served.values()}
         return [self._mount_point(path) for path in paths if path not in served]
+
+    async def conditions(self) -> tuple[UnitCondition, ...]:
+        self._door.check()
+        return self._kernel.guards.conditions
+
+    async def guard(self, conditions: Sequence[UnitCondition]) -> GuardReport:
+        self._door.check()
+        self._kernel.guards = replace(self._kernel.guards, conditions=tuple(sorted(conditions)))
+        return self._kernel.guards
 
     def _mount_point(self, path: str) -> MountPointState:
         return self._kernel.mount_points.get(path, MountPointState(path=path))

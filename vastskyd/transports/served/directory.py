@@ -66,6 +66,15 @@ class SettingsDirectory:
         except OSError as error:
             raise DeviceError(f"cannot write to {self.path}: {error.strerror}") from error
 
+    def save_script(self, environment: str) -> None:
+        """Writes the steps for a unit that belongs to no volume."""
+        try:
+            self.path.mkdir(0o700, parents=True, exist_ok=True)
+            self._replace("environment", environment.encode())
+            self._replace("steps", steps_script())
+        except OSError as error:
+            raise DeviceError(f"cannot write to {self.path}: {error.strerror}") from error
+
     def _publish(self, name: str, content: bytes) -> None:
         """Writes a file of smbd's /etc, which it also reads with its users' permissions."""
         (self.path / "etc").mkdir(exist_ok=True)
@@ -94,7 +103,8 @@ class SettingsDirectory:
         try:
             return int((self.path / "level").read_bytes()) < OLDEST
         except FileNotFoundError:
-            return self.has("steps") and not self.has(previous_release.STEPS_MARKER)
+            is_older = self.has("steps") and not self.has(previous_release.STEPS_MARKER)
+            return is_older or previous_release.cannot_create_mount_point(self.has)
 
     def announced_link(self) -> str:
         """Returns the interface with the floating address, or "" if that is withdrawn or fenced."""

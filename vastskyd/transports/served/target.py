@@ -18,7 +18,14 @@ from vastskyd.model.cluster.objects.services import LocatedVersion, ObjectServic
 from vastskyd.model.cluster.serving import blank_check_s
 from vastskyd.model.errors import BusyError, DeviceError, VastskyError
 from vastskyd.model.ids import VolumeId
-from vastskyd.model.state.needs import Account, MountPointState, Need, Unmet
+from vastskyd.model.state.needs import (
+    Account,
+    GuardReport,
+    MountPointState,
+    Need,
+    UnitCondition,
+    Unmet,
+)
 from vastskyd.ports.volume_target import CommonFaultError, PendingStep, ServedVolume, ServiceStatus
 from vastskyd.transports.iscsi.volume_target import IscsiVolumes
 from vastskyd.transports.served import (
@@ -36,6 +43,7 @@ from vastskyd.transports.served import (
 )
 from vastskyd.transports.served.announcer import Announcement
 from vastskyd.transports.served.directory import ROOT, Applied, SettingsDirectory
+from vastskyd.transports.served.guards import Guards
 from vastskyd.transports.served.needs import accounts, unmet
 from vastskyd.transports.served.turns import Turns
 from vastskyd.transports.served.units import idle_units, progress, skipped_units, sockets
@@ -67,6 +75,7 @@ class ServedVolumes:
     def __post_init__(self) -> None:
         self._polled = PolledUnits(self.systemd, self.invocations, self.proc)
         self._turns = Turns(self.proc)
+        self._guards = Guards(self.systemd, self.root, self.proc)
 
     def _directory(self, volume: VolumeId) -> SettingsDirectory:
         return SettingsDirectory(self.root / volume)
@@ -280,6 +289,12 @@ class ServedVolumes:
 
     async def inspect_mount_points(self, paths: Sequence[str]) -> list[MountPointState]:
         return await asyncio.to_thread(mount_points.inspect, paths, self.root, self.proc)
+
+    async def conditions(self) -> tuple[UnitCondition, ...]:
+        return await asyncio.to_thread(self._guards.conditions)
+
+    async def guard(self, conditions: Sequence[UnitCondition]) -> GuardReport:
+        return await self._guards.apply(conditions)
 
     async def serve(self, volume: ServedVolume) -> str:
         needs_steps = self._directory(volume.volume).has_outdated_steps()

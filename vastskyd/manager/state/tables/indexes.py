@@ -67,6 +67,11 @@ _GROUPS: Final[dict[type, dict[str, Callable[[Any], Collection[Any]]]]] = {
         "attached_on": lambda v: (v.attachment.head,) if v.attachment else (),
         "standby_for": attrgetter("standby"),
         "standby_legs": standby_legs,
+        "service_paths": lambda v: (
+            (v.serving.mount_point(v.name),)
+            if v.serving and (v.serving.units or v.serving.path)
+            else ()
+        ),
         "requiring": lambda v: (requirements_of(v),) if v.standby or v.uses else (),
         "used_on": lambda v: v.uses and [use.node for use in v.uses],
         "store_parts": lambda v: (v.serving.store.store,) if v.serving and v.serving.store else (),
@@ -101,6 +106,7 @@ class Indexes:
     `used_on` holds the shared volumes that each host uses, and `splits` the volumes by
     `split_from`. `standby_legs` holds the volumes by the result of that function.
     `requiring` groups the volumes that can fail over, and `followers` the volumes by `follows`.
+    `service_paths` has the mount points of the volumes with units or a path of their own.
     `store_parts` holds the volumes of each object store, and `auto_legs` those with that setting.
     `outside_class` holds the volumes with legs on disks of another class, and `crowded` those with
     `crowded_racks`, by that number, class and sector size.
@@ -127,6 +133,7 @@ class Indexes:
     attached_on: dict[NodeId, frozenset[VolumeId]]
     standby_for: dict[NodeId, frozenset[VolumeId]]
     standby_legs: dict[ExtentId, frozenset[VolumeId]]
+    service_paths: dict[str, frozenset[VolumeId]]
     requiring: dict[Requirements, frozenset[VolumeId]]
     used_on: dict[NodeId, frozenset[VolumeId]]
     store_parts: dict[VolumeId, frozenset[VolumeId]]

@@ -23,12 +23,15 @@ mount_start() {
 }
 
 create_mount_point() {
+    if [[ -z $KEEPS_MOUNT_POINT ]]; then
+        must "create the mount point" in_open_root create_sealed_mount_point
+        return
+    fi
     # systemd refuses DynamicUser= if others can enter this directory.
     if [[ $MOUNT =~ ^/var/(lib|cache|log)/private/ && ! -d ${BASH_REMATCH[0]} ]]; then
         must "create the mount point" mkdir -m 700 "${BASH_REMATCH[0]}"
     fi
-    # smbd's sandbox needs the directory of the versions even while there are none.
-    must "create the mount point" mkdir -p "$MOUNT" ${SMB_GROUP:+"$VERSIONS"}
+    must "create the mount point" mkdir -p "$MOUNT"
 }
 
 claim_mount() {
@@ -127,7 +130,7 @@ mount_stop() {
     done
     ! has_own_mount || must "unmount $MOUNT" unmount
     UNITS='' bind_units
-    [[ -n $KEEPS_MOUNT_POINT ]] || rmdir "$MOUNT" ${SMB_GROUP:+"$VERSIONS"} || true
+    [[ -n $KEEPS_MOUNT_POINT ]] || is_mounted "$MOUNT" || in_open_root remove_sealed_mount_point || true
     rm "$SETTINGS/mounted"
 }
 

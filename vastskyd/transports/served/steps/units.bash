@@ -1,11 +1,15 @@
 # Binds the user's units to the volume.
 
+# Its drop-ins replace those in /etc, whose condition may still name a former mount point.
+readonly OVERRIDES=/run/systemd/system.control
+
 # Makes the user's units depend on this volume and its followers, and start in the order of UNITS.
 bind_units() {
     local path unit previous='' text changed=$SETTINGS/changed-units
     for path in /run/systemd/system/*.d/"$DROP_IN"; do
         unit=${path#/run/systemd/system/}
         [[ " $UNITS " != *" ${unit%.d/*} "* ]] || continue
+        [[ ! -f $OVERRIDES/${unit%/*}/$CONDITION ]] || remove_drop_in "$OVERRIDES/${unit%/*}/$CONDITION"
         remove_drop_in "$path"
     done
     # 0.10.0 has added these to the drop-ins of a volume that 0.9.0 had set up.
@@ -18,8 +22,13 @@ bind_units() {
         previous=$unit
         [[ -f $path ]] || stop_unbound "$unit"
         write_drop_in "$path" "$text"
+        write_drop_in "$OVERRIDES/$unit.d/$CONDITION" "$(condition "$MOUNT")"
     done
     keep_units_loaded
+    reload_units
+}
+
+reload_units() {
     [[ -e $changed ]] || return 0
     must "reload systemd's configuration" systemctl daemon-reload
     rm "$changed"

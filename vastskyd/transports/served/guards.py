@@ -1,0 +1,116 @@
+"""Finds out whether programs could use the host's own disk instead of an absent volume, and lets
+vastsky-guard.service prevent that. See steps/guards.bash."""
+
+import asyncio
+import logging
+import math
+import os
+import re
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from msgspec.structs import replace
+
+from vastskyd.model.cluster.serving import unit_name
+from vastskyd.model.errors import DeviceError, InvalidError
+from vastskyd.model.mount_points import MOUNT_ROOT, is_plain_path
+from vastskyd.model.state.needs import GuardReport, UnitCondition
+from vastskyd.transports.served import mount_points
+from vastskyd.transports.served.directory import SettingsDirectory
+from vastskyd.transports.served.units.systemd import Systemd
+
+log = logging.getLogger(__name__)
+
+_UNIT: Final = "vastsky-guard.service"
+_RETRY_S: Final = 120.0
+_REPORTED_MAX: Final = 8
+
+
+class Guards:
+    """Looks through the first process, because vastskyd's sandbox makes all paths read-only."""
+
+    def __init__(self, systemd: Systemd, settings: Path, proc: Path) -> None:
+        self._systemd = systemd
+        self._settings = settings
+        self._proc = proc
+        self._host = proc / "1/root"
+        self._last = GuardReport()
+        self._attempt: object = None
+        self._retry_s = -math.inf
+
+    def conditions(self) -> tuple[UnitCondition, ...]:
+        found = []
+        for file in sorted(self._host.glob("etc/systemd/system/*.service.d/50-vastsky.conf")):
+            with suppress(OSError):
+                text = file.read_text(encoding="utf-8", errors="replace")
+                path = "".join(re.findall(r"^ConditionPathIsMountPoint=(.*)", text, re.MULTILINE))
+                found.append(UnitCondition(unit=file.parent.name.removesuffix(".d"), path=path))
+        return tuple(found)
+
+    async def apply(self, conditions: Sequence[UnitCondition]) -> GuardReport:
+        """Reports a fault once it has outlasted two calls, because each mount briefly lifts a flag,
+        and no unit starts during a shutdown."""
+        wanted = set(filter(_is_safe, conditions))
+        found = await asyncio.to_thread(self._inspect, wanted)
+        attempt, now_s = (wanted, found.unsealed), asyncio.get_running_loop().time()
+        if not (found.unsealed or found.unguarded):
+            self._attempt = None
+        elif attempt != self._attempt or now_s >= self._retry_s:
+            self._attempt, self._retry_s = attempt, now_s + _RETRY_S
+            await self._run(wanted, found.unsealed)
+            found = await asyncio.to_thread(self._inspect, wanted)
+            if not (found.unsealed or found.unguarded):
+                self._attempt = None
+        last, self._last = self._last, found
+        return replace(
+            found,
+            unguarded=tuple(each for each in found.unguarded if each in last.unguarded),
+            unsealed=tuple(e for e in found.unsealed if e in last.unsealed)[:_REPORTED_MAX],
+        )
+
+    async def _run(self, wanted: set[UnitCondition], unsealed: Sequence[str]) -> None:
+        words = " ".join(f"{each.unit}={each.path}" for each in sorted(wanted))
+        environment = f"CONDITIONS='{words}'\nUNSEALED='{' '.join(unsealed)}'\n"
+        try:
+            SettingsDirectory(self._settings.with_name("guard")).save_script(environment)
+            await self._systemd.job("start", [_UNIT])
+        except DeviceError as error:
+            log.warning("cannot guard the paths of served volumes: %s", error.message)
+
+    def _inspect(self, wanted: set[UnitCondition]) -> GuardReport:
+        present = self.conditions()
+        paths = [each for each in self._entries(MOUNT_ROOT) if "/." not in each]
+        states = mount_points.inspect(
+            list(filter(is_plain_path, paths)), self._settings, self._proc
+        )
+        unused = [each for each in states if not each.fault]
+        empty = (MOUNT_ROOT, *(each.path for each in unused if not each.has_files))
+        writable = [each for each in empty if os.access(f"{self._host}{each}", os.W_OK)]
+        misplaced = [each.path for each in unused if each.has_files]
+        served = mount_points.served_paths(self._settings)  # a volume may have arrived meanwhile
+        misplaced = [each for each in misplaced if each not in served]
+        misplaced += self._entries(f"{MOUNT_ROOT}/.misplaced")
+        for marker in self._settings.glob("*/hides-files"):
+            with suppress(OSError):
+                misplaced.append(os.readlink(marker.with_name("mount")))
+        return GuardReport(
+            conditions=present,
+            unguarded=tuple(sorted({each.unit for each in wanted.symmetric_difference(present)})),
+            unsealed=tuple(each for each in writable if each not in served),
+            misplaced=tuple(filter(is_plain_path, misplaced))[:_REPORTED_MAX],
+        )
+
+    def _entries(self, directory: str) -> list[str]:
+        with suppress(OSError):
+            names = (each.name for each in Path(f"{self._host}{directory}").iterdir())
+            return [f"{directory}/{name}" for name in sorted(names)]
+        return []
+
+
+def _is_safe(condition: UnitCondition) -> bool:
+    """The step reads both values as unquoted words."""
+    with suppress(InvalidError):
+        return bool(unit_name(condition.unit)) and is_plain_path(condition.path)
+    return False

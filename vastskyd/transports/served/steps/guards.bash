@@ -1,0 +1,73 @@
+# Keeps programs from writing to the host's own disk at a path that belongs to an absent volume.
+
+# This directory and the empty mount points in it are immutable. vastskyd reports it if they are not,
+# so a failure to set the flag never keeps a volume from being mounted.
+readonly MOUNT_ROOT=/srv/vastsky
+readonly CONDITION=50-vastsky.conf
+
+has_entries() {
+    local found=("$1"/* "$1"/.[!.]* "$1"/..?*)
+    ((${#found[@]}))
+}
+
+# set_flag +i|-i DIRECTORY. A mount that arrives meanwhile does not cover the working directory.
+set_flag() (
+    ! is_mounted "$2" && [[ ! -L $2 ]] && cd "$2" && ! is_mounted "$2" && chattr "$1" . || true
+) 2>/dev/null
+
+# in_open_root COMMAND...: runs it while entries can be created and removed.
+in_open_root() (
+    [[ -d $MOUNT_ROOT && -d /run/vastsky ]] || mkdir -p "$MOUNT_ROOT" /run/vastsky
+    umask 077 # whoever can open the lock can hold it
+    exec 9>>/run/vastsky/mount-root.lock
+    umask 022
+    flock --timeout 20 9 || true
+    trap 'chattr +i "$MOUNT_ROOT/." 2>/dev/null || true' EXIT
+    chattr -i "$MOUNT_ROOT/." 2>/dev/null || true
+    "$@"
+)
+
+# smbd's sandbox needs the directory of the versions even while there are none.
+create_sealed_mount_point() {
+    if ! is_mounted "$MOUNT" && has_entries "$MOUNT"; then
+        set_aside || : >"$SETTINGS/hides-files"
+    fi
+    mkdir -p "$MOUNT" ${SMB_GROUP:+"$VERSIONS"} || return
+    set_flag +i "$MOUNT"
+}
+
+# Below the volume, nobody could save or delete these files. vastskyd reports them.
+set_aside() {
+    local parent=$MOUNT_ROOT/.misplaced
+    [[ -d $parent ]] || mkdir -m 700 "$parent" || return
+    set_flag -i "$MOUNT"
+    mv -T "$MOUNT" "$parent/$NAME.$EPOCHSECONDS.$$"
+}
+
+remove_sealed_mount_point() {
+    set_flag -i "$MOUNT"
+    rmdir "$MOUNT" ${SMB_GROUP:+"$VERSIONS"} || has_entries "$MOUNT" || set_flag +i "$MOUNT"
+}
+
+# A service's own path stays writable, because its package's scripts write there.
+condition() {
+    printf '%s\n' "# Written by vastskyd, while a volume is served at this path and serve.units lists the unit." \
+        "[Unit]" "ConditionPathIsMountPoint=$1"
+}
+
+# The step of vastsky-guard.service. UNSEALED holds mount points, and CONDITIONS words UNIT=PATH.
+guard_host() {
+    local path unit each changed=$SETTINGS/changed-units
+    in_open_root true || true
+    for path in $UNSEALED; do
+        set_flag +i "$path"
+    done
+    for path in /etc/systemd/system/*.d/"$CONDITION"; do
+        unit=${path#/etc/systemd/system/}
+        [[ " $CONDITIONS" == *" ${unit%.d/*}="* ]] || remove_drop_in "$path"
+    done
+    for each in $CONDITIONS; do
+        write_drop_in "/etc/systemd/system/${each%%=*}.d/$CONDITION" "$(condition "${each#*=}")"
+    done
+    reload_units
+}
