@@ -18,6 +18,7 @@ from vastskyd.ports.peers import Peers
 from vastskyd.ports.tasks import cancel_all
 
 # A head cannot drop a failed leg without vastskyd, so writes may wait for this long.
+# vastsky-withdraw.timer must end earlier.
 RESTART_S = 60.0
 _INTERVAL_S = 1.0
 # A daemon that still listens by then may hang, and further checks would fill its backlog.

@@ -5,7 +5,7 @@ floating address. iSCSI has only the last two. A user's units start after the ad
 """
 
 from collections.abc import Sequence
-from typing import Protocol
+from typing import Final, Protocol
 
 import msgspec
 
@@ -22,6 +22,9 @@ from vastskyd.model.state.needs import (
     UnitCondition,
     Unmet,
 )
+
+WITHDRAWAL_S: Final = 50.0
+"""As in vastsky-withdraw.timer."""
 
 
 class PreviousVersion(msgspec.Struct, frozen=True):
@@ -64,6 +67,8 @@ class ServedVolume(msgspec.Struct, frozen=True):
     """Whether iSCSI initiators may trim the volume."""
     followers: tuple[Follower, ...] = ()
     """Set only with units. They are stopped before a follower is unmounted."""
+    may_fail_over: bool = False
+    """If so, the host withdraws the address once vastskyd has been away for WITHDRAWAL_S."""
 
     @property
     def mount_point(self) -> str:

@@ -20,6 +20,7 @@ from vastskyd.model.ids import NodeId
 from vastskyd.model.state.desired_state import HeadDesiredState
 from vastskyd.model.state.route_faults import Finding, Symptom
 from vastskyd.ports.store import DatabaseFile, Store
+from vastskyd.ports.volume_target import WITHDRAWAL_S
 from vastskyd.simulator.backup_targets import FakeBackupRunner, FakeTarget
 from vastskyd.simulator.faults import DaemonCrash, Door, FaultPlan, NoFaults
 from vastskyd.simulator.kernel.contents import Contents
@@ -28,6 +29,7 @@ from vastskyd.simulator.kernel.disks import FAST_ZERO_BYTES_S, FakeMedia
 from vastskyd.simulator.kernel.exports import FakeExports
 from vastskyd.simulator.kernel.host import FakeHost, FakeKernel
 from vastskyd.simulator.kernel.smart import FakeSmart
+from vastskyd.simulator.kernel.volume_target import withdraw_addresses
 from vastskyd.simulator.kernel.write_cache import WriteCache
 from vastskyd.simulator.loop import SimClock, SimLoop, context_of
 from vastskyd.simulator.network import FakeNetwork
@@ -466,6 +468,9 @@ class World:
         if not self.hosts[name].powered or name in self.daemons:
             raise RuntimeError(f"{name} is off, or its daemon runs")
         self.log(f"{name} daemon starts")
+        if timer := self.hosts[name].kernel.withdrawal:
+            timer.cancel()
+            self.hosts[name].kernel.withdrawal = None
         self._factories[name] = factory
         daemon = self.daemons[name] = Daemon(self, self.hosts[name], factory)
         daemon.door.spawn(self._live(name, daemon))
@@ -495,6 +500,9 @@ class World:
         self.log(f"{host} daemon killed")
         daemon.kill()
         self.network.changed.fire()
+        kernel = self.hosts[host].kernel
+        if any(each.may_fail_over for each in kernel.served.values()) and not kernel.withdrawal:
+            kernel.withdrawal = _loop().call_later(WITHDRAWAL_S, withdraw_addresses, kernel)
         if self.restart_s is not None:
             self.spawn(self._restart(host, self.restart_s + down_s))
 

@@ -77,7 +77,13 @@ def service_goal(
         return None  # clients outlive a head, and would not notice that unflushed writes were lost
     settings = serving.digest()
     if serving.mount is None:
-        export = ServedVolume(spec.id, device.device, serving, discards=_is_thin(spec.id, observed))
+        export = ServedVolume(
+            spec.id,
+            device.device,
+            serving,
+            discards=_is_thin(spec.id, observed),
+            may_fail_over=spec.may_fail_over,
+        )
         return ServiceGoal(export, settings=settings)
     refusal = allowed.refusal(serving)
     cipher = observed.ciphers.get(spec.id, {}).get(None) if serving.mount.if_blank else None
@@ -103,6 +109,7 @@ def service_goal(
         objects=objects,
         encrypted=bool(spec.crypt),
         cipher_device="" if cipher is None else cipher.device,
+        may_fail_over=spec.may_fail_over,
     )
     digest = "" if objects is None else objects.digest()
     return ServiceGoal(served, settings=settings, objects=digest, refusal=refusal)

@@ -264,6 +264,7 @@ def volume_spec(
         moving=attachment.move_target is not None,
         serving=volume.serving,
         followers=_followers_for_units(context, volume),
+        may_fail_over=_may_fail_over(context, volume, head.id),
         pool=_pool_spec(context, volume),
         for_guest=volume.for_guest or volume.has_initiator_data,
         crypt=crypt_spec(volume),
@@ -275,6 +276,14 @@ def volume_spec(
     for extension in context.extensions:
         spec = extension.volume_spec(context, volume, spec)
     return spec
+
+
+def _may_fail_over(context: PlanningContext, volume: Volume, head: NodeId) -> bool:
+    """No volume fails over without the only manager's vastskyd."""
+    if volume.serving is None or not volume.serving.address or {*volume.standby} <= {head}:
+        return False
+    cluster = context.records.the_cluster()
+    return bool(cluster.managers or cluster.standby_manager) or cluster.manager != head
 
 
 def _followers_for_units(context: PlanningContext, volume: Volume) -> tuple[VolumeId, ...]:

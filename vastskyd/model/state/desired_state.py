@@ -426,6 +426,8 @@ class VolumeSpec(SparseRecord):
     """It is being detached because another head takes it over."""
     followers: tuple[VolumeId, ...] = ()
     """Its units start only when these volumes are ready on the same head."""
+    may_fail_over: bool = False
+    """Another head would get its floating address if this head's vastskyd stayed away."""
 
     def active_segments(self) -> tuple[SegmentSpec, ...]:
         """Returns the data segments, and then the journals."""

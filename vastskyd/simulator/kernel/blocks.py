@@ -262,6 +262,7 @@ class KernelState:
         self.served: dict[VolumeId, ServedVolume] = {}
         self.initiators: dict[VolumeId, tuple[str, ...]] = {}
         self.steps: dict[VolumeId, ServedSteps] = {}
+        self.withdrawal: asyncio.TimerHandle | None = None  # vastsky-withdraw.timer
         self.unservable: set[VolumeId] = set()
         self.needs_fsck: set[VolumeId] = set()
         self.service_stop_s = 0.0

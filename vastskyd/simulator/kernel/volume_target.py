@@ -325,6 +325,13 @@ class FakeVolumeTarget:
             steps.stopping_until_s = 0.0
 
 
+def withdraw_addresses(kernel: KernelState) -> None:
+    """Does what vastsky-withdraw.service does."""
+    for each in kernel.served.values():
+        if each.may_fail_over:
+            kernel.steps[each.volume].reachable, kernel.steps[each.volume].job = False, None
+
+
 def _main_unit(volume: ServedVolume) -> str:
     """Returns the unit that stands for all steps."""
     step = "address" if volume.serving.mount is None else "mount"

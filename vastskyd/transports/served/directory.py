@@ -62,6 +62,10 @@ class SettingsDirectory:
             if applied.volume.serving.mount is not None:
                 # Unit files know only the volume's id. A new path gets a new directory.
                 self._link("mount", applied.volume.mount_point)
+            if applied.volume.may_fail_over:  # for vastsky-withdraw.service
+                (self.path / "may-fail-over").touch()
+            else:
+                (self.path / "may-fail-over").unlink(missing_ok=True)
             self._replace("applied.json", msgspec.json.encode(applied))
         except OSError as error:
             raise DeviceError(f"cannot write to {self.path}: {error.strerror}") from error

@@ -104,7 +104,10 @@ class ServedVolumes:
                 is_export and not (is_current and volume.volume in found)
             ):
                 found[volume.volume] = msgspec.structs.replace(volume, device="")
-            elif not is_export:
+            elif is_export:
+                export, moves = found[volume.volume], volume.may_fail_over
+                found[volume.volume] = msgspec.structs.replace(export, may_fail_over=moves)
+            else:
                 size_bytes = volume.size_bytes if applied.complete and is_current else 0
                 found[volume.volume] = msgspec.structs.replace(volume, size_bytes=size_bytes)
         return tuple(found.values())
