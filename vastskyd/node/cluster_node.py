@@ -38,6 +38,7 @@ from vastskyd.model.record import Record
 from vastskyd.model.state.desired_state import NodeDesiredState
 from vastskyd.node.agent import NodeAgent
 from vastskyd.node.joining.history_exchange import HistoryExchange
+from vastskyd.node.joining.second_cluster import SecondClusterSearch
 from vastskyd.node.manager_client import NO_MANAGER, ManagerClient
 from vastskyd.node.managers import ControlRoutes, Managers, with_managers
 from vastskyd.node.pair.former_records import FormerRecords
@@ -48,7 +49,7 @@ from vastskyd.ports.backup_runner import BackupRunner
 from vastskyd.ports.disks import Disks, Smart
 from vastskyd.ports.host import Clock, DesiredStateMemory, GenerationMemory, Kernel
 from vastskyd.ports.pair import PairPorts
-from vastskyd.ports.peers import Handler, Peers
+from vastskyd.ports.peers import ClusterFinder, Handler, Peers
 from vastskyd.ports.route_monitor import RouteMonitor
 from vastskyd.ports.shared_records import ManagerMembers, SharedRecords
 from vastskyd.ports.store import DatabaseFile
@@ -103,6 +104,7 @@ class Ports(msgspec.Struct, frozen=True):
     head_memory: DesiredStateMemory | None = None
     ca: "ClusterCa | None" = None
     pair: PairPorts | None = None
+    finder: ClusterFinder | None = None
 
 
 class Tuning(msgspec.Struct, frozen=True):
@@ -170,6 +172,9 @@ class ClusterNode:
         self._checks = StandbyChecks(
             identity.node, target, self._routes.monitor, ports.clock, report
         )
+        if finder := ports.finder:
+            search = SecondClusterSearch(finder, self._peers, ports.clock, self._led_nodes, report)
+            self._agent.add_loop("looking for a second cluster", search.follow)
         self._storage: StorageRole | None = None
         self._head: HeadRole | None = None
         self._backups = BackupRuns(
@@ -221,11 +226,12 @@ class ClusterNode:
             ports.clock,
         )
 
-    def _make_routes(self) -> ControlRoutes:
-        def nodes() -> Mapping[NodeId, Node]:
-            records = None if self.manager is None else self.manager.records
-            return {} if records is None else records.nodes
+    def _led_nodes(self) -> Mapping[NodeId, Node]:
+        records = None if self.manager is None else self.manager.records
+        return {} if records is None else records.nodes
 
+    def _make_routes(self) -> ControlRoutes:
+        nodes = self._led_nodes
         me = self.identity
         monitor = RouteMonitor(me.node, me.addresses, self._peers, self._clock)
         monitor.changed = lambda: self._agent.report_fields(route_faults=monitor.faults())

@@ -226,6 +226,7 @@ class Host:
                 config.runtime_path, _run, lambda to: self._new_config.backup.rate_of(target=to)
             ),
             peers=hub,
+            finder=hub,
             clock=self._clock,
             database=storage.database,
             issuer=storage.issuer,

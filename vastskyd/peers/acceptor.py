@@ -2,6 +2,7 @@
 
 import asyncio
 import socket
+import ssl
 from collections import Counter
 from collections.abc import Awaitable, Callable, Coroutine
 from functools import partial
@@ -36,6 +37,7 @@ from vastskyd.peers.messages import (
 )
 from vastskyd.peers.rate_limited_log import RateLimitedLog
 from vastskyd.peers.rival_hosts import RivalHosts
+from vastskyd.peers.second_cluster import SecondCluster
 from vastskyd.peers.stream import FrameStream, accept_stream, peer_address
 from vastskyd.peers.tls import NodeTls
 from vastskyd.ports.tasks import cancel_all
@@ -78,6 +80,7 @@ class Acceptor:
         self._pause: asyncio.TimerHandle | None = None
         self.port = 0
         self.rivals = RivalHosts()
+        self.second_cluster = SecondCluster(options.me.cluster, options.tls, options.limits)
 
     def open(self, host: str, port: int) -> None:
         """Listens on all addresses if `host` is empty. Raises OSError if the port is taken."""
@@ -144,6 +147,8 @@ class Acceptor:
                 if not adopted:
                     await stream.close()
         except VastskyError as error:
+            if isinstance(error.__cause__, ssl.SSLCertVerificationError):
+                self.second_cluster.rejected(address)
             # Heads connect and close at once to find out whether this host is alive.
             is_probe = isinstance(error.__cause__, ConnectionResetError)
             is_probe &= not str(error.__cause__)

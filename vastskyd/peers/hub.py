@@ -3,7 +3,7 @@
 import asyncio
 import logging
 import secrets
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import partial
 from pathlib import Path
 
@@ -146,6 +146,9 @@ class PeerHub:
 
     def rivals(self) -> list[NodeId]:
         return self._acceptor.rivals.recent()
+
+    async def find_second_cluster(self, hosts: Iterable[tuple[str, int]]) -> list[tuple[str, int]]:
+        return await self._acceptor.second_cluster.find(hosts, self.port)
 
     def duplicates(self) -> Mapping[NodeId, tuple[str, str]]:
         since_s = asyncio.get_running_loop().time() - _DUPLICATE_S

@@ -24,12 +24,19 @@ class NodeTls(msgspec.Struct, frozen=True):
     server: ssl.SSLContext
     client: ssl.SSLContext
     ca_pem: str
+    examining: ssl.SSLContext
+    """Presents the node's certificate, but verifies nothing. Must never carry any data."""
+    certificate_pem: str
 
     @staticmethod
     def load(directory: Path) -> "NodeTls":
         try:
             ca_pem = (directory / CA_CERT).read_text(encoding="ascii")
-            return NodeTls(_server(directory, ca_pem), _client(directory, ca_pem), ca_pem)
+            server, client = _server(directory, ca_pem), _client(directory, ca_pem)
+            examining = unverified_context()
+            examining.load_cert_chain(directory / NODE_CERT, directory / NODE_KEY)
+            own_pem = (directory / NODE_CERT).read_text(encoding="ascii")
+            return NodeTls(server, client, ca_pem, examining, own_pem)
         except FileNotFoundError as error:
             raise NotFoundError(
                 f"there is no certificate in {directory}",

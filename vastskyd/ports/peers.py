@@ -1,6 +1,6 @@
 """Defines how a node talks to the cluster's other nodes."""
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Protocol
 
 from vastskyd.model.ids import NodeId
@@ -63,3 +63,11 @@ class Peers(Protocol):
     def listen(self, handler: Handler, changed: Callable[[NodeId, bool], None]) -> None:
         """Registers `handler` for requests from other nodes, and `changed`, which is called with a
         node and whether its session is now up."""
+
+
+class ClusterFinder(Protocol):
+    """Recognizes hosts that have this cluster's id and another CA."""
+
+    async def find_second_cluster(self, hosts: Iterable[tuple[str, int]]) -> list[tuple[str, int]]:
+        """Returns those of the addresses and ports, and of the callers that were refused since the
+        last call, at which such a host answers. The result is not authenticated."""

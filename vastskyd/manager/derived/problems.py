@@ -155,6 +155,17 @@ def _of_rivals(context: PlanningContext) -> Iterator[Problem]:
             message=f"since a recovery, a second copy of this cluster runs on {names}",
             hint='use the volumes on one side only, and see "Two clusters" in the recovery guide',
         )
+    statuses = (context.node_status[node] for node in context.records.nodes)
+    reports = (each.report for each in statuses if each.online and each.report)
+    if found := sorted({address[:64] for each in reports for address in each.second_cluster}):
+        yield Problem.of(
+            ProblemKind.CLUSTER_DUPLICATE,
+            message=f"a second copy of this cluster runs with another CA at {join_names(found)},"
+            " and may serve the same volumes and addresses",
+            hint="this is not authenticated, so check `vastskyctl status` there; after `cluster init"
+            " --from-disks`, power the old managers and their heads off, and move their"
+            " /var/lib/vastsky away before they rejoin",
+        )
 
 
 def _of_managers(context: PlanningContext) -> Iterator[Problem]:

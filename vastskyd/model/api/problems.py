@@ -679,8 +679,8 @@ class ProblemKind(StrEnum):
         "cluster-duplicate",
         Severity.ERROR,
         Remedy.RECOVERY,
-        "A recovery ran on a host that the rest of the cluster has removed or does not know, and"
-        " both sides are running.",
+        "A recovery ran on a host that the rest of the cluster has removed or does not know, or an"
+        " old manager has started after the cluster was founded again. Both sides are running.",
         phrases=("a second copy of this cluster runs",),
     )
     RESTORE_INTERRUPTED = Row(

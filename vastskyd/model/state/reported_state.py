@@ -420,3 +420,5 @@ class NodeReportedState(SparseRecord):
     kept_legs: KeptLegs = KeptLegs.NONE
     """Set while its shutdown has only just begun."""
     pair: PairReport | None = None
+    second_cluster: tuple[str, ...] = ()
+    """Addresses of hosts that claim to belong to this cluster, but have another CA."""
