@@ -85,7 +85,11 @@ def test_packages_have_few_modules() -> None:
 def test_shell_scripts_can_be_read() -> None:
     autopkgtests = ("packaging/debian/tests/smoke", "packaging/debian/tests/cluster")
     others = (".ci/run", "tests/vagrant/with-libvirt")
-    packaged = ("packaging/install-system-files", "packaging/refuse-removal", "packaging/remove-guards")
+    packaged = (
+        "packaging/install-system-files",
+        "packaging/refuse-removal",
+        "packaging/remove-guards",
+    )
     for script in ("run", *others, *packaged, *autopkgtests):
         subprocess.run(["bash", "-n", ROOT / script], check=True)
 

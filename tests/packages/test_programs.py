@@ -43,7 +43,13 @@ REPORTED = {
     ("xfsprogs", "xfsprogs"): "xfs_growfs",  # by `require_to_grow` in served/steps/
     ("btrfs-progs", "btrfs-progs"): "btrfs",  # likewise
 }
-BESIDE_THEIR_CALLERS = {"refuse-removal", "remove-guards", "vastskyd", "vastsky-csi", "vastsky-libvirt-hook"}
+BESIDE_THEIR_CALLERS = {
+    "refuse-removal",
+    "remove-guards",
+    "vastskyd",
+    "vastsky-csi",
+    "vastsky-libvirt-hook",
+}
 DEBIAN_INSTALLERS = {"apt-mark", "deb-systemd-invoke", "dpkg", "dpkg-query"}
 DEBIAN_ESSENTIAL = {"bash", "coreutils", "dash", "findutils", "grep", "util-linux"}
 

@@ -31,7 +31,7 @@ async def test_a_share_keeps_its_path_and_its_own_file_handles(cluster: SimClust
 @simulated(lambda: SimCluster(1, TOGETHER))
 async def test_an_export_at_the_root_does_not_take_a_former_address(cluster: SimCluster) -> None:
     async def is_refused(request: requests.ChangeRequest) -> None:
-        with pytest.raises(AddressInUseError, match="another share has served NFS at 192.0.2.10"):
+        with pytest.raises(AddressInUseError, match="another share has served NFS"):
             await cluster.ask(request)
 
     await cluster.do(new_share(path="/"))

@@ -53,7 +53,8 @@ mount --make-rshared /
 systemd-socket-activate -l {RELAY} /lib/systemd/systemd-socket-proxyd {SOCKET} >/dev/null 2>&1 &
 echo ready
 export container=story SYSTEMD_GENERATOR_PATH=/run/none
-export SYSTEMD_UNIT_PATH=/etc/systemd/system:/run/systemd/system:/run/packaged
+SYSTEMD_UNIT_PATH=/run/systemd/system.control:/etc/systemd/system:/run/systemd/system
+export SYSTEMD_UNIT_PATH=$SYSTEMD_UNIT_PATH:/run/packaged
 exec /lib/systemd/systemd --log-target=null --show-status=no --unit=story.target >/dev/null"""
 _BASE_UNITS = {
     **dict.fromkeys(("story", "sysinit", "basic", "sockets", "shutdown"), "[Unit]"),
@@ -107,6 +108,10 @@ class Head:
         """Kills all its processes. The next use boots it again."""
         self._pid = 0
         self._power.close()
+
+    def unseal(self) -> None:
+        """Lets this machine delete the head's files."""
+        subprocess.run(["chattr", "-f", "-R", "-i", self.disk / "srv"], check=False)
 
     @property
     def is_booted(self) -> bool:

@@ -129,6 +129,7 @@ def run_story(directory: Path, tell: Callable[[Site], Awaitable[None]], **settin
     with ExitStack() as stack:
         for name, each in systems.items():
             stack.callback(lambda name=name: print(f"--- {name}\n{systems[name].log()}"))
+            stack.callback(each.unseal)
             stack.callback(images.power_cut, each)
         stack.enter_context(patch.object(host, "FakeVolumeTarget", target))
         stack.enter_context(patch.object(subprocesses, "run", run_on_head))

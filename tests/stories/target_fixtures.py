@@ -178,6 +178,14 @@ class RealTarget(FakeVolumeTarget):
     async def inspect_mount_points(self, paths):
         return await self._real.inspect_mount_points(paths) if self._head.is_booted else []
 
+    async def conditions(self):
+        return await self._real.conditions() if self._head.is_booted else ()
+
+    async def guard(self, conditions):
+        if not self._head.is_booted:
+            return await super().guard(())
+        return await self._on_head(self._real.guard(conditions))
+
     async def pending(self, volume):
         return await self._on_head(self._real.pending(volume))
 

@@ -41,12 +41,9 @@ class Service:
     def prepare_head(self, head: Guest) -> None:
         """The first two steps of the guide's set-up."""
         head.run(["systemctl", "disable", "--now", *self.units], LIMIT_S)
-        condition = f"[Unit]\nConditionPathIsMountPoint={self.path}\n"
-        for unit in self.units:
-            head.put(f"/etc/systemd/system/{unit}.d/override.conf", condition.encode())
         settings = f'[serve]\nunits = {list(self.units)}\nmount_points = ["{self.path}"]\n'
         head.put("/etc/vastsky/vastskyd.toml.d/serve.toml", settings.encode())
-        head.run("systemctl daemon-reload && systemctl reload vastskyd", LIMIT_S)
+        head.run("systemctl reload vastskyd", LIMIT_S)
 
     def mount(self, cluster: Cluster, options: str) -> None:
         cluster.ctl(f"volume serve {VOLUME} --mount --mount-point {self.path} {options}", LIMIT_S)

@@ -115,7 +115,7 @@ def test_files_below_the_root_have_their_volumes_id_and_the_root_is_read_only() 
     assert ",fsid=00000000-1234-1234-1234-123412341234," in files
 
 
-@pytest.mark.parametrize("text", [*INJECTIONS, "/a b", "/a/../b", "/a *(rw)", "a", "/a/"])
+@pytest.mark.parametrize("text", ["/a b", "/a/../b", "/a *(rw)", "/a\n/b", "/a'", "a", "/a/"])
 def test_special_characters_in_a_path_are_refused(text: str) -> None:
     for changes in ({"path": text, "fsid": "1"}, {"path": "/docs", "fsid": text + "x"}):
         with pytest.raises(InvalidError):

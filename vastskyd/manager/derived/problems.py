@@ -162,9 +162,9 @@ def _of_rivals(context: PlanningContext) -> Iterator[Problem]:
             ProblemKind.CLUSTER_DUPLICATE,
             message=f"a second copy of this cluster runs with another CA at {join_names(found)},"
             " and may serve the same volumes and addresses",
-            hint="this is not authenticated, so check `vastskyctl status` there; after `cluster init"
-            " --from-disks`, power the old managers and their heads off, and move their"
-            " /var/lib/vastsky away before they rejoin",
+            hint="this is not authenticated, so check `vastskyctl status` there; after"
+            " `cluster init --from-disks`, power the old managers and their heads off, and move"
+            " their /var/lib/vastsky away before they rejoin",
         )
 
 

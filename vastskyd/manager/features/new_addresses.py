@@ -34,7 +34,7 @@ async def check_new_address(
     request: requests.ChangeRequest,
 ) -> Callable[[PlanningContext], None] | None:
     """Raises AddressInUseError if a machine keeps answering for the request's new address. If the
-    request overrides that, or cannot do so before an upgrade, returns a function that reports it."""
+    request overrides that, or cannot do so before an upgrade, returns a reporting function."""
     if not isinstance(request, WITH_ADDRESS) or not request.address:
         return None
     trial = current()

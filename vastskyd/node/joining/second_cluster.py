@@ -16,8 +16,8 @@ _ASKED_AT_ONCE = _REPORTED_MAX = 8
 
 
 class SecondClusterSearch:
-    """`nodes` is empty unless this host leads. The leader examines the nodes that it misses, because
-    they may have joined the other cluster."""
+    """`nodes` is empty unless this host leads. The leader examines the nodes that it misses,
+    because they may have joined the other cluster."""
 
     def __init__(
         self,

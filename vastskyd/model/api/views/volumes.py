@@ -286,8 +286,8 @@ class VolumeView(Record):
     for_guest: bool = False
     """Whether the volume is the disk of a virtual machine, whose contents its head ignores."""
     exported: bool = False
-    """Whether the volume was an iSCSI export, or is a copy of one. Its head ignores its contents, as
-    it does those of a current export."""
+    """Whether the volume was an iSCSI export, or is a copy of one. Its head ignores its contents,
+    as it does those of a current export."""
     disk_class: str = ""
     """The class of the disks that should store the volume; empty for any disk."""
     outside_class: bool = False
