@@ -156,3 +156,23 @@ async def test_the_new_ca_replaces_an_unfinished_rotation(site: Site) -> None:
     write_files(directory, old)
     await site.found("host1")
     assert old.keys().isdisjoint(read_files(directory))
+
+
+async def test_both_sides_report_an_old_manager_that_starts_again(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def duplicates(status) -> list[str]:
+        return [e.message for e in status.worst_problems if e.kind == "cluster-duplicate"]
+
+    monkeypatch.setattr("vastskyd.node.joining.second_cluster.INTERVAL_S", 0.3)
+    await site.create("host1", "host2")
+    await site.power_off("host1")
+    await site.reinstall("host2")
+    await site.found("host2")
+    await site.run("host2", "cluster recover --yes --allow-missing")
+    await site.start("host1")
+    for host, other in (("host1", "127.0.0.2"), ("host2", "127.0.0.1")):
+        await site.until(host, duplicates)
+        assert other in duplicates(await site.status(host))[0]
+    await site.stop("host1")
+    await site.until("host2", lambda now: not duplicates(now))

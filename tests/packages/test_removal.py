@@ -35,6 +35,7 @@ class Host:
         self._script("usr/bin/deb-systemd-invoke", '#!/bin/sh\necho "$*" >"$0.called"\n')
         self.export_to()
         self._script("refuse-removal", self._here(SCRIPT.read_text()))
+        self._script("remove-guards", '#!/bin/sh\n: >"$0.called"\n')
         self._script("prerm", self._here(PRERM.read_text()))
 
     def _here(self, text: str) -> str:
@@ -151,6 +152,15 @@ def test_dangling_link_is_not_a_volume(host: Host) -> None:
     assert host.prerm("remove") == (0, "")
 
 
+def test_only_a_removal_that_succeeds_undoes_the_guards(host: Host) -> None:
+    host.attach("data")
+    assert (host.prerm("upgrade")[0], host.prerm("remove")[0]) == (0, 1)
+    assert not (host.top / "remove-guards.called").exists()
+    (host.top / "dev/dm-0").unlink()
+    assert host.prerm("remove") == (0, "")
+    assert (host.top / "remove-guards.called").exists()
+
+
 def test_rpm_runs_the_same_check_on_removal() -> None:
     preun = SPEC.read_text().partition("\n%preun\n")[2].partition("\n\n")[0]
     assert preun.splitlines() == [
@@ -158,6 +168,10 @@ def test_rpm_runs_the_same_check_on_removal() -> None:
         "    %{_libexecdir}/vastskyd/refuse-removal || exit 1",
         "fi",
         "%systemd_preun vastskyd.service vastsky-notify.service",
+        "# After vastskyd has stopped, because it would restore the guards.",
+        "if [ $1 -eq 0 ]; then",
+        "    %{_libexecdir}/vastskyd/remove-guards",
+        "fi",
     ]
 
 

@@ -14,7 +14,7 @@ from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.csi import Driver, restoring, run_drivers
 from tests.sim.shares import served, share_view
 from tests.sim.sharing import TWO_HOSTS
-from vastskyd.drivers.csi import arguments, catalog, packet_filter
+from vastskyd.drivers.csi import arguments, packet_filter
 from vastskyd.drivers.csi.service import status_of
 from vastskyd.model import errors
 from vastskyd.model.api import requests, views
@@ -128,26 +128,30 @@ def test_concurrent_claims_get_the_free_addresses_or_no_volume(run: Run, source:
     run(body, TWO_HOSTS)
 
 
-@pytest.mark.parametrize("answering", [(100, 102), (100, 101, 102)], ids=["machines", "proxy"])
-def test_a_claim_prefers_an_address_for_which_nobody_answers(run: Run, answering: Any) -> None:
+def answer(cluster: SimCluster, *numbers: int) -> None:
+    for host in cluster.world.hosts.values():
+        host.kernel.neighbours = {f"192.0.2.{n}": "02:00:00:00:00:07" for n in numbers}
+
+
+def test_a_claim_skips_the_addresses_for_which_a_machine_answers(run: Run) -> None:
     async def body(cluster: SimCluster, driver: Driver, _: Driver) -> None:
-        for host in cluster.world.hosts.values():
-            host.kernel.neighbours = {f"192.0.2.{n}": "02:00:00:00:00:07" for n in answering}
+        answer(cluster, 100, 102)
         await driver.create("v", FILES, parameters=CLASS)
-        assert served(cluster, (await share_view(cluster, "v")).head, "v")
-        assert cluster.state_of("v").serving.ip == "192.0.2.101" or 101 in answering
+        assert (await share_view(cluster, "v")).nfs_source == "192.0.2.101:/v"
 
     run(body, TWO_HOSTS)
 
 
-def test_a_claim_takes_the_next_address_after_three_answers(run: Run) -> None:
+@pytest.mark.parametrize("last", [102, 199])
+def test_a_network_that_answers_for_all_addresses_needs_a_parameter(run: Run, last: int) -> None:
     async def body(cluster: SimCluster, driver: Driver, _: Driver) -> None:
-        first = 100 + int(catalog.digest("v"), 16) % 8
-        answering = [f"192.0.2.{100 + (first - 100 + step) % 8}" for step in range(3)]
-        for host in cluster.world.hosts.values():
-            host.kernel.neighbours = dict.fromkeys(answering, "02:00:00:00:00:07")
-        await driver.create("v", FILES, parameters=at("192.0.2.100-192.0.2.107/24"))
-        assert cluster.state_of("v").serving.ip == f"192.0.2.{100 + (first - 97) % 8}"
+        answer(cluster, *range(100, 200))
+        parameters = at(f"192.0.2.100-192.0.2.{last}/24")
+        with pytest.raises(errors.NoSpaceError, match="is in use"):
+            await driver.create("v", FILES, parameters=parameters)
+        assert not cluster.state().volumes
+        await driver.create("v", FILES, parameters=parameters | {"share-force-address": "true"})
+        assert served(cluster, (await share_view(cluster, "v")).head, "v")
 
     run(body, TWO_HOSTS)
 

@@ -9,8 +9,8 @@ from vastskyd.model.device_names import GUEST_SUFFIX, volume_dm_name
 
 
 async def is_probed(cluster: SimCluster, volume: str) -> bool:
-    await cluster.do(requests.AttachVolume(volume=volume, head="n3"))
-    blocks = cluster.world.hosts["n3"].kernel.blocks.values()
+    await cluster.do(requests.AttachVolume(volume=volume, head="n1"))
+    blocks = cluster.world.hosts["n1"].kernel.blocks.values()
     (device,) = (b for b in blocks if getattr(b, "dm_name", "") == volume_dm_name(volume))
     await cluster.do(requests.DetachVolume(volume=volume))
     return not device.uuid.endswith(GUEST_SUFFIX)

@@ -50,3 +50,19 @@ async def test_a_setup_that_has_nothing_to_do_is_no_failure(site):
     for _ in range(8):
         await asyncio.sleep(4)
         assert (await site.volume("db")).service.state == "serving"
+
+
+@story(allowed_mount_points=("/home/db",))
+async def test_a_unit_starts_only_with_its_volume_and_despite_an_outdated_condition(site):
+    site.install("db.service", SLEEPS)
+    site.n2.sh("true")
+    await site.serve("--unit db.service")
+    await asyncio.sleep(25)
+    site.n2.sh("systemctl restart db.service")  # as a package's script does
+    assert site.n2.shown("db.service") == "inactive"
+    assert not site.n2.succeeds(f"mkdir -p {MOUNT}/data")
+    site.n2.sh("mount -o remount,bind,ro /etc/systemd/system")
+    await site.run(f"{SERVE} --mount-point /home/db")
+    await site.run("volume move db n2")
+    assert CONDITION in site.n2.sh("cat /etc/systemd/system/db.service.d/*")
+    assert site.n2.shown("db.service") == "active"

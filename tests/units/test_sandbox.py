@@ -24,6 +24,8 @@ EXPOSURE_MOST = {
     "vastsky-export@.service": 15,
     "vastsky-let-go.service": 30,
     "vastsky-shutdown.service": 30,
+    "vastsky-guard.service": 32,
+    "vastsky-withdraw.service": 32,
     "vastsky-attach@.service": 10,
     "vastsky-backup@.service": 14,
     "vastsky-backup-job@.service": 39,
@@ -33,7 +35,7 @@ EXPOSURE_MOST = {
     "vastsky-host-tickle@.service": 21,
     "vastsky-sync@.service": 17,
     "vastsky-trim@.service": 19,
-    "vastsky-mount@.service": 47,
+    "vastsky-mount@.service": 48,
     "vastsky-net@.service": 42,
     "vastsky-nfs@.service": 49,
     "vastsky-leases.service": 17,
@@ -80,6 +82,7 @@ STEP_OPEN = ANY_OPEN | {
     *(f"SystemCallFilter_{each}" for each in ("mount", "privileged", "resources")),
 }
 HOST_STEP_OPEN = STEP_OPEN | {"ProtectControlGroups", "ProtectHome", "ProtectSystem"}
+HOST_OPEN = {each for each in HOST_STEP_OPEN if not each.startswith(("Capability", "SystemCall"))}
 NETWORK_STEP_OPEN = HOST_STEP_OPEN | {
     "CapabilityBoundingSet_CAP_NET_ADMIN",
     "RestrictNamespaces_mnt",
@@ -96,6 +99,7 @@ OPEN = {
         "CapabilityBoundingSet_CAP_CHOWN_FSETID_SETFCAP",
         "CapabilityBoundingSet_CAP_DAC_FOWNER_IPC_OWNER",
         "CapabilityBoundingSet_CAP_KILL",
+        "CapabilityBoundingSet_CAP_LINUX_IMMUTABLE",
         "CapabilityBoundingSet_CAP_SYS_NICE_RESOURCE",
         "CapabilityBoundingSet_CAP_SYS_PTRACE",
         "RestrictSUIDSGID",
@@ -125,9 +129,9 @@ OPEN = {
         "PrivateUsers",
     },
     "vastsky-let-go.service": DAEMON_OPEN | {"PrivateTmp"},  # neither /tmp nor a folder in it
-    "vastsky-shutdown.service": {
-        each for each in HOST_STEP_OPEN if not each.startswith(("Capability", "SystemCall"))
-    },
+    "vastsky-shutdown.service": HOST_OPEN,
+    "vastsky-withdraw.service": HOST_OPEN,
+    "vastsky-guard.service": HOST_OPEN | {"CapabilityBoundingSet_CAP_LINUX_IMMUTABLE"},
     "vastsky-leases.service": ANY_OPEN | {"PrivateUsers", "ProtectKernelTunables"},
     "vastsky-attach@.service": ANY_OPEN | {"PrivateUsers"},
     # smbd acts as each of its users.
