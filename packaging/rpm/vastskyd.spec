@@ -254,8 +254,9 @@ if [ $1 -eq 0 ]; then
     %{_libexecdir}/vastskyd/refuse-removal || exit 1
 fi
 %systemd_preun vastskyd.service vastsky-notify.service
-# After vastskyd has stopped, because it would restore the guards.
-if [ $1 -eq 0 ]; then
+# After vastskyd has stopped, because it would restore the guards. A downgrade has already installed
+# a release that cannot create a mount point in an immutable directory.
+if [ $1 -eq 0 ] || ! grep -qs /srv/vastsky %{_tmpfilesdir}/vastskyd.conf; then
     %{_libexecdir}/vastskyd/remove-guards
 fi
 

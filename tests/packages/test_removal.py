@@ -163,13 +163,12 @@ def test_only_a_removal_that_succeeds_undoes_the_guards(host: Host) -> None:
 
 def test_rpm_runs_the_same_check_on_removal() -> None:
     preun = SPEC.read_text().partition("\n%preun\n")[2].partition("\n\n")[0]
-    assert preun.splitlines() == [
+    assert [line for line in preun.splitlines() if not line.startswith("#")] == [
         "if [ $1 -eq 0 ]; then",
         "    %{_libexecdir}/vastskyd/refuse-removal || exit 1",
         "fi",
         "%systemd_preun vastskyd.service vastsky-notify.service",
-        "# After vastskyd has stopped, because it would restore the guards.",
-        "if [ $1 -eq 0 ]; then",
+        "if [ $1 -eq 0 ] || ! grep -qs /srv/vastsky %{_tmpfilesdir}/vastskyd.conf; then",
         "    %{_libexecdir}/vastskyd/remove-guards",
         "fi",
     ]

@@ -43,7 +43,10 @@ class LabShare:
         manager.run(words, 120, stdin=password.encode())
 
     def nfs_source(self) -> str:
-        return nfs_source(self.cluster, self.name)
+        """Asks the cluster, because an earlier release exports its shares at /."""
+        return str(
+            json.loads(self.cluster.ctl(f"share show {self.name} --json").stdout)["nfs_source"]
+        )
 
     def mount_nfs(self, client: Guest) -> None:
         mount_nfs(client, self.nfs_source(), NFS)
@@ -81,11 +84,6 @@ class LabShare:
 def keep_neighbours(client: Guest) -> None:
     """Gives the client a router's ARP lifetime, so that it follows only an announced address."""
     client.run("echo 1200000 | tee /proc/sys/net/ipv?/neigh/*/base_reachable_time_ms", 60)
-
-
-def nfs_source(cluster: Cluster, share: str) -> str:
-    """Asks the cluster, because an earlier release exports its shares at /."""
-    return str(json.loads(cluster.ctl(f"share show {share} --json").stdout)["nfs_source"])
 
 
 def mount_nfs(client: Guest, source: str, path: str) -> None:

@@ -41,4 +41,18 @@ MUTANTS = (
         ("await clock.sleep(_CONFIRM_AFTER_S)", "pass"),
         _NEW + "an_answer_that_ends_soon_is_no_obstacle",
     ),
+    mutant(
+        "floating-absent-daemon",
+        "a head without vastskyd keeps an address after its failover",
+        "vastskyd/manager/derived/desired_state.py",
+        ("may_fail_over=_may_fail_over(context, volume, head.id)", "may_fail_over=False"),
+        "tests/sim/test_absent_daemon.py::test_the_address_is_withdrawn_before_the_failover",
+    ),
+    mutant(
+        "floating-former-clients",
+        "a stale NFS mount reaches the next share at its address",
+        "vastskyd/manager/features/shares/exports.py",
+        ("if force or not ip", "if True or not ip"),
+        "tests/sim/test_share_paths.py::test_an_export_at_the_root_does_not_take_a_former_address",
+    ),
 )
