@@ -35,6 +35,7 @@ def test_a_repeated_csi_call_returns_the_released_share(version):
     async def body():
         cluster = await claim_share.new_cluster()
         options = {name: released[name] for name in ("name", "size_bytes", "address")}
+        options["path"] = released["nfs_source"].partition(":")[2]
         nfs = tuple(views.NfsAccess(**each) for each in released["nfs"])
         await cluster.do(requests.CreateShare(labels=tuple(released["labels"]), nfs=nfs, **options))
         assert list(lost(released, await claim_share.provision(cluster))) == []

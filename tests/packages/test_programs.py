@@ -24,9 +24,10 @@ REQUIRED = {
     " readlink realpath rm rmdir sleep stat tee timeout touch",
     ("findutils", "findutils"): "find xargs",
     ("grep", "grep"): "grep",
-    ("util-linux", "util-linux"): "blkid blockdev fallocate fsck fstrim nsenter prlimit unshare",
+    ("util-linux", "util-linux"): "blkid blockdev fallocate flock fsck fstrim nsenter prlimit"
+    " unshare",
     ("mount", "util-linux"): "losetup mount umount",
-    ("e2fsprogs", "e2fsprogs"): "e2fsck mkfs.ext4 resize2fs tune2fs",
+    ("e2fsprogs", "e2fsprogs"): "chattr e2fsck mkfs.ext4 resize2fs tune2fs",
     ("iproute2", "iproute"): "ip ss",
     ("kmod", "kmod"): "modprobe",
     ("systemd", "systemd"): "busctl systemctl systemd-notify systemd-sysusers",

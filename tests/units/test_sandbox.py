@@ -305,7 +305,7 @@ def test_users_and_directories_are_those_of_the_units() -> None:
     run = Config().runtime_path
     made = (PACKAGING / "tmpfiles.d/vastskyd.conf").read_text()
     found = {line.split()[1] for line in made.splitlines() if not line.startswith("#")}
-    assert found == {str(run), str(run / "export")}
+    assert found == {str(run), str(run / "export"), "/srv/vastsky"}
 
 
 @pytest.mark.parametrize("kind", ["sysusers", "tmpfiles"])

@@ -77,6 +77,7 @@ def _work(
     context: PlanningContext, volume: Volume, target: BackupTarget, keep: Keep | None, **group: Any
 ) -> Work:
     assert volume.pool is not None  # noqa: S101 - it has the snapshot
+    marked = msgspec.structs.replace(volume, exported=volume.has_initiator_data)
     return Work(
         operation=Operation.BACK_UP,
         target=target.name,
@@ -90,7 +91,7 @@ def _work(
             layout=volume.layout.value,
             thin=is_thin(volume),
             labels=volume.labels,
-            **values_of(volume, BACKED_UP) | {"exported": volume.has_initiator_data},
+            **values_of(marked, BACKED_UP),
         ),
         identity=volume.identity,
         device=volume.pool.last,

@@ -5,10 +5,11 @@
 readonly MOUNT_ROOT=/srv/vastsky
 readonly CONDITION=50-vastsky.conf
 
-has_entries() {
-    local found=("$1"/* "$1"/.[!.]* "$1"/..?*)
-    ((${#found[@]}))
-}
+has_entries() (
+    shopt -s dotglob
+    set -- "$1"/*
+    (($#))
+)
 
 # set_flag +i|-i DIRECTORY. A mount that arrives meanwhile does not cover the working directory.
 set_flag() (
