@@ -12,6 +12,7 @@ NEW: Final[frozenset[str]] = frozenset({"AdoptStore.force", "NoteFenced.with_dev
     "ServeVolume.force_address", "ServeMount.force_address", "CreateShare.force_address",
     "ShareVolume.force_address", "SetShare.force_address", "CreateStore.force_address",
     "AdoptStore.force_address", "SetStore.force_address",
+    "NewShare.force_address", "NewStore.force_address", "NewShare.path",
     "CreateShare.path", "ShareVolume.path", "SetShare.path",
 }  # fmt: skip
 """The requests ("Type"), fields ("Type.field") and enum members ("Type.value") that it lacks, at
