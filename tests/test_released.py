@@ -29,6 +29,7 @@ from vastskyd.kernel import direct_io
 from vastskyd.kernel.clock import SystemClock
 from vastskyd.kernel.devicemapper import mirrors
 from vastskyd.manager.commands.dispatch import _digest
+from vastskyd.manager.features.shares import commands as share_commands
 from vastskyd.manager.state.access import unseal
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction, load
 from vastskyd.manager.state.groups.members import members_of
@@ -511,7 +512,9 @@ def test_the_release_reads_todays_desired_state(version: str) -> None:
 
 @cache
 def capture(level: int) -> cluster.Capture:
-    return cluster.capture(level)
+    # With its default path, a new share would be a feature of this release.
+    with patch.object(share_commands, "with_first_path", lambda _c, _v, share, _t: share):
+        return cluster.capture(level)
 
 
 @pytest.fixture

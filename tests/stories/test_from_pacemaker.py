@@ -130,6 +130,7 @@ async def test_the_imported_service_obeys_the_daily_commands(site):
     await migrate(site)
     assert site.n2.sh(f"cat {DATA}/queries") == "imported"
     assert "noatime" in site.n2.sh(f"findmnt -no OPTIONS {DATA}")
+    await asyncio.sleep(15)  # until the heads have their checklists
     site.n1.sh(f"systemctl start {UNIT}")
     assert site.n1.shown(UNIT) == "inactive"
     running = []
