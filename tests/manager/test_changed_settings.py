@@ -11,7 +11,7 @@ from vastskyd.model.volume_fields import VOLUME_FIELDS, Kept
 NOT_DESCRIBED = {
     "size_bytes", "applied", "created_s", "home", "identity", "last_use", "lost_standby",
     "scrub_failed_s", "scrubbed", "followed_by", "missing_followers", "copy_of", "given_up",
-    "restored_s",
+    "restored_s", "exported",
 }  # fmt: skip
 
 
@@ -24,4 +24,4 @@ def test_every_lasting_field_of_a_volume_is_described() -> None:
 def test_every_field_of_a_service_is_described_unless_secret_or_constant() -> None:
     described = re.findall(r"\.(\w+)", inspect.getsource(changed_settings._of_serving))
     fields = {f for kind in (Serving, Share, NfsNetwork, ShareUser) for f in kind.__struct_fields__}
-    assert fields - {*described} == {"secret", "nt_hash", "user", "uid", "store", "streams"}
+    assert fields - {*described} == {"secret", "nt_hash", "user", "uid", "store", "streams", "fsid"}
