@@ -25,6 +25,7 @@ async def guarded(cluster: SimCluster) -> dict[str, list[str]]:
 async def test_a_condition_lasts_while_a_volume_is_served_at_its_path(cluster: SimCluster) -> None:
     await cluster.create()
     await cluster.do(requests.AttachVolume(volume="v", head="n2"))
+    await cluster.ask(requests.SetStandby(volume="v", heads=("n2",)))
     await cluster.ask(SERVE)
     expected = ["db.service=/srv/vastsky/v"]
     assert await guarded(cluster) == {"n2": expected}
