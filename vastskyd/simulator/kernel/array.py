@@ -55,6 +55,7 @@ class FakeArray(Block):
         self.writable = False
         self.slow_bitmap = False
         self.bitmap_delay_s = 5
+        self._delay_changed = Signal()
         self.need_resync = 0
         self.rate_kib_s = DEFAULT_RATE_KIB_S
         self.sync_action = "idle"
@@ -303,7 +304,11 @@ class FakeArray(Block):
         raise NotImplementedError
 
     async def _clear_bits(self) -> None:
-        """Clears the bitmap, if the level has one."""
+        """Clears the bitmap at a stop, if the level has one."""
+
+    def set_bitmap_delay(self, delay_s: int) -> None:
+        self.bitmap_delay_s = delay_s
+        self._delay_changed.fire()
 
     def _grain_lock(self, grain: int) -> asyncio.Lock:
         """Returns the lock that orders syncing and writing at this grain of the legs."""
@@ -314,24 +319,15 @@ class FakeArray(Block):
             self._idle_task = self.kernel.spawn(self._when_idle())
 
     async def _when_idle(self) -> None:
-        """Marks the array clean after a pause, and later clears its bitmap."""
+        """Marks the array clean after a pause."""
         loop = asyncio.get_running_loop()
-        while True:
-            if self._in_flight:
-                return  # this runs again when that write completes
-            seen = self._writes
+        while not self._in_flight:  # otherwise this runs again when that write completes
             left_s = self._wrote_s + SAFE_MODE_DELAY_S - loop.time()
-            if left_s > 1e-6:
-                await asyncio.sleep(left_s)
-                continue
-            if not self.need_resync and not self.clean:
-                self._now_clean(True)
-            idle_s = loop.time()
-            while seen == self._writes and loop.time() < idle_s + 2 * self.bitmap_delay_s:  # noqa: ASYNC110
-                await asyncio.sleep(SAFE_MODE_DELAY_S)
-            if seen == self._writes and not self._in_flight:
-                await self._clear_bits()
+            if left_s <= 1e-6:
+                if not self.need_resync and not self.clean:
+                    self._now_clean(True)
                 return
+            await asyncio.sleep(left_s)
 
     async def locked[T](self, act: Callable[[], T]) -> T:
         """Runs `act` after pending superblock writes, like every change of an array: md holds its

@@ -375,7 +375,7 @@ class FakeMd:
     async def set_bitmap_delay(self, device: str, delay_s: int) -> None:
         async with self._door.step("md.set_bitmap_delay"):
             with contextlib.suppress(NotFoundError):
-                self._array(device).bitmap_delay_s = delay_s
+                self._array(device).set_bitmap_delay(delay_s)
 
     async def start_check(self, device: str) -> None:
         async with self._door.step("md.start_check"):

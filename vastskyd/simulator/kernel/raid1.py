@@ -5,6 +5,7 @@ the data does.
 """
 
 import asyncio
+import math
 from collections.abc import Callable
 from contextlib import suppress
 
@@ -92,6 +93,10 @@ class Raid1Array(FakeArray):
         self.needed = 0
         self.events_cleared = 0
         self._bitmap_lock = asyncio.Lock()
+        # The grains that were unused at the last sweep of the bitmap, and not written since.
+        self._unused = 0
+        self._swept_s = -math.inf
+        self._sweeps: asyncio.Task[None] | None = None
         self._turn = 0
         self._is_journal = is_journal(parse_array_uuid(uuid)[1])
         self.has_log = kernel.logs_bad_blocks and not self._is_journal
@@ -253,6 +258,7 @@ class Raid1Array(FakeArray):
         await self._send(members, bio)
 
     async def _write(self, bio: Bio) -> None:
+        self._unused &= ~(1 << bio.grain)
         async with self._grain_lock(bio.grain):
             await self._write_legs(bio)
         if bio.fua:
@@ -290,6 +296,7 @@ class Raid1Array(FakeArray):
         async with self._lock, self._bitmap_lock:
             self.bits |= bits
             self.needed |= bits
+            self._unused &= ~bits
             await self.write_bitmap(self.working())
 
     async def _set_bit(self, grain: int) -> None:
@@ -345,18 +352,46 @@ class Raid1Array(FakeArray):
     async def _hole(self, grain: int, count: int) -> int:
         return await self._leg_hole(grain, count)
 
+    def _poke(self) -> None:
+        super()._poke()
+        if self._sweeps is None or self._sweeps.done():
+            self._sweeps = self.kernel.spawn(self._sweep())
+
+    def _clearable(self) -> int:
+        writing = sum(1 << grain for grain, count in self._writing.items() if count)
+        return self.bits & ~(writing | self.need_resync | self.needed * self.degraded())
+
+    async def _sweep(self) -> None:
+        """Clears each grain's bit at the second sweep after its last write (drivers/md/md-bitmap.c,
+        bitmap_daemon_work). md may store that up to a period later."""
+        loop = asyncio.get_running_loop()
+        while self.running and self.writable and self._clearable():
+            if (left_s := self._swept_s + self.bitmap_delay_s - loop.time()) > 1e-6:
+                await self._delay_changed.wait_for(left_s)
+                continue
+            await self.flush_supers()
+            async with self._bitmap_lock:
+                cleared = self._unused & self._clearable()
+                self._swept_s, self._unused = loop.time(), self._clearable() & ~cleared
+                await self._clear(cleared)
+
+    async def _clear(self, bits: int) -> None:
+        if bits:
+            self.bits &= ~bits
+            self.needed &= ~bits
+            if not self.degraded():
+                self.events_cleared = self.events
+            await self.write_bitmap(self.working())
+
     async def _clear_bits(self) -> None:
         async with self._bitmap_lock:
-            busy = self._in_flight or self._super_done < self._super_wanted
-            if busy or self.need_resync or not self.writable:
-                return
-            if not self.degraded():
-                self.bits, self.events_cleared = 0, self.events
-            elif self.bits & ~self.needed:
-                self.bits &= self.needed
-            else:
-                return
-            await self.write_bitmap(self.working())
+            await self._clear(self._clearable())
+
+    async def stop(self) -> None:
+        if self._sweeps is not None and not self._sweeps.done():
+            self._sweeps.cancel()
+            await asyncio.wait((self._sweeps,))
+        await super().stop()
 
     async def renew_bitmap(self) -> None:
         """Creates a new bitmap with all bits set, as mdadm does.
