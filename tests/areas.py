@@ -99,7 +99,7 @@ AREAS = {
     "recovery": Area(
         "recover manager/rebuild/ supervisor.py node/managers.py bootstrap.py from_disks",
         "/test_readme_recovery_ /test_readme_reinstallation_ /test_readme_reversions_"
-        " /test_lost_database_",
+        " /test_readme_recent_reversions_ /test_lost_database_",
     ),
     "reboots": Area(
         "shutdown blocked_volumes.py maintenance.py served/ postinst closing.py reliance.py",

@@ -3,10 +3,10 @@
 # By area, then by guest: each guest has one CPU, and they should finish at about the same time.
 SUITES = {
     "md": (
-        "contract/test_md.py contract/test_md_held_io.py",
+        "contract/test_md.py contract/test_md_held_io.py contract/test_md_recent_writes.py",
         "contract/test_flushes.py contract/test_md_resize.py contract/test_md_bad_blocks.py"
         " contract/test_md_portable.py contract/test_md_assembly.py"
-        " contract/test_md_plain_start.py",
+        " contract/test_md_plain_start.py contract/test_md_slots.py",
     ),
     "parity": ("contract/test_md_parity.py", "contract/test_md_windows.py"),
     "dm": (

@@ -6,6 +6,7 @@ from unittest.mock import MagicMock, Mock
 import pytest
 
 from vastskyd.head.legs.connections import Connections
+from vastskyd.head.legs.restarts import Restarts
 from vastskyd.head.planning.actions import Connect
 from vastskyd.model.cluster.records import Encryption, Transport
 from vastskyd.model.device_names import PathName
@@ -26,8 +27,9 @@ class Leg:
         self._ended = asyncio.Queue()
         clock = Mock(monotonic_s=lambda: 0.0, sleep=lambda _: asyncio.Event().wait())
         self.connections = Connections(
-            (ADDRESS,), 1, self, self, clock, self._ended.put_nowait, MagicMock(), lambda: 1.0
-        )
+            (ADDRESS,), 1, self, self, clock, self._ended.put_nowait, MagicMock(), lambda: 1.0,
+            Restarts(None),
+        )  # fmt: skip
 
     async def attempt(self, turn):
         self.connections.begin(

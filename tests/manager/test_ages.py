@@ -19,6 +19,7 @@ HOSTS = 1000
 
 def test_thousand_hosts_are_recorded_in_a_few_commits_and_then_cause_none() -> None:
     records, statuses, monitor = Transaction(ClusterState()), NodeStatuses(), AgeMonitor()
+    records.put(Cluster(id="c", name="", manager="1", created_s=0))
     for name in map(str, range(HOSTS)):
         sizes = {"size_bytes": 1, "area_start_bytes": 0, "area_end_bytes": 1}
         records.put(Disk(id=name, node=name, path="", serial="", state=DiskState.ONLINE, **sizes))
@@ -41,6 +42,7 @@ def test_thousand_hosts_are_recorded_in_a_few_commits_and_then_cause_none() -> N
         monitor.committed()
         if records.changed:
             commits[now_s] = len(records.puts())
+        assert records.disks["1"].generation == 9  # the manager's own disk comes first
     assert list(commits) == [0, 5, BATCH_S, 2 * BATCH_S, 3 * BATCH_S]
     assert (max(commits.values()), sum(commits.values())) == (BATCH_DISKS, HOSTS)
 

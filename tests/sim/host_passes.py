@@ -131,7 +131,10 @@ def _stale_plans(head: _Head, state: Any, keys: set[str], now_s: float) -> Itera
         each.evidence = copy.copy(each.evidence)
     waits._progress, waits.expiry_s = copy.deepcopy(waits._progress), {}
     signals = Signals(
-        lost_caches=connections._lost, stalls=role._legs._stalls.waiting, silent=connections.silent
+        lost_caches=connections._lost,
+        outdated=role._restarts.outdated,
+        stalls=role._legs._stalls.waiting,
+        silent=connections.silent,
     )
     failures = monitor.look(role._desired, observed, signals, now_s).failures
     held = {volume for volume, _ in refused_writes.waiting(role._desired, observed)}

@@ -41,7 +41,7 @@ async def test_settings_are_restored_during_a_sync(cluster: SimCluster) -> None:
     job = await cluster.start_job(requests.ScrubVolume(volume="v"))
     await asyncio.sleep(5)
     array.bitmap_delay_s = 99
-    await cluster.until("it is restored", 32, lambda: array.bitmap_delay_s == 5)
+    await cluster.until("it is restored", 32, lambda: array.bitmap_delay_s == 60)
     assert (await cluster.job(job)).state is JobState.DONE
 
 

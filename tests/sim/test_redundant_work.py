@@ -30,13 +30,9 @@ async def test_a_leg_without_a_path_is_suspended(cluster, shared):
 
 
 @simulated(lambda: SimCluster(1, APART))
-async def test_bitmap_marks_last_longer_except_during_a_sync(cluster):
+async def test_bitmap_marks_last_longer_than_md_would_keep_them(cluster):
     await cluster.create("v", 8 * MIB)
     await cluster.attach("v", "h2")
     blocks = cluster.world.hosts["h2"].kernel.blocks.values()
     (array,) = (block for block in blocks if hasattr(block, "bitmap_delay_s"))
     assert array.bitmap_delay_s == 60
-    array.set_rate(100)
-    await cluster.start_job(requests.ScrubVolume(volume="v"))
-    await cluster.until("the scrub runs", 30, lambda: array.bitmap_delay_s == 5)
-    await cluster.until("it has ended", 60, lambda: array.bitmap_delay_s == 60)

@@ -1,6 +1,7 @@
 """Legs that come back, and legs that are made anew: how much is written to them, and when they
 are in the set."""
 
+import asyncio
 import re
 
 from tests.sim.cluster import SimCluster
@@ -9,6 +10,7 @@ from tests.sim.fixtures.leg_scenarios import (  # noqa: F401 - pytest collects t
 )
 from tests.sim.fixtures.legs import GRAINS, content, host_of, segment, written
 from tests.sim.shapes import simulated
+from vastskyd.head.legs.bitmap_delays import USUAL_S
 from vastskyd.model.api import requests, views
 from vastskyd.ports.md import MemberState
 from vastskyd.simulator.kernel.array import FakeArray
@@ -17,6 +19,7 @@ from vastskyd.simulator.kernel.array import FakeArray
 @simulated(lambda: SimCluster(61))
 async def test_returning_leg_gets_only_the_missed_writes(cluster: SimCluster) -> None:
     await written(cluster)
+    await asyncio.sleep(2 * USUAL_S + 1)  # until these writes are no longer recent
     away = segment(cluster).legs[1].extent
     cluster.world.power_cut(host_of(cluster, away))
     for grain in (3, 5):

@@ -4,6 +4,7 @@ from tools.mutants.mutant import mutant
 
 _DISKS = "tests/sim/test_reverted_disks.py"
 _DATABASE = "tests/sim/test_reverted_database.py"
+_RECENT = "tests/sim/test_recent_reversions.py"
 _MANAGER = "tests/manager/test_ages.py"
 
 MUTANTS = (
@@ -125,5 +126,40 @@ MUTANTS = (
         "vastskyd/manager/rebuild/hosts.py",
         ("if disk in self._doubted:", "if False:"),
         f"{_DISKS}::test_rebuild_does_not_trust_a_copy_in_another_host[False]",
+    ),
+    mutant(
+        "age-survivor-is-not-asked",
+        "a returning leg lacks the writes before its failure",
+        "vastskyd/head/planning/actions.py",
+        ("if self.survivor:", "if False:"),
+        f"{_RECENT}::test_reverted_host_gets_the_latest_data[storage-2-12]",
+    ),
+    mutant(
+        "age-reverted-head-is-the-source",
+        "a resync copies the old data of a reverted head",
+        "vastskyd/head/planning/layouts/raid1.py",
+        ("doubtful_last(segment.spec, there)", "()"),
+        f"{_RECENT}::test_reverted_host_gets_the_latest_data[head-2-12]",
+    ),
+    mutant(
+        "age-restart-is-ignored",
+        "a host that reboots quickly is trusted with its latest writes",
+        "vastskyd/head/legs/restarts.py",
+        ('if start_id in ("", known.start_id):', "if True:"),
+        f"{_RECENT}::test_host_that_returns_within_the_leg_timeout[]",
+    ),
+    mutant(
+        "age-bits-always-expire",
+        "the bitmap forgets writes that no generation has recorded",
+        "vastskyd/head/legs/bitmap_delays.py",
+        ("return KEEPING_S if", "return USUAL_S if"),
+        f"{_RECENT}::test_only_manager_is_reverted_after_a_long_stop[True]",
+    ),
+    mutant(
+        "age-boots-are-not-ranked",
+        "a resync copies from a host that was reverted while the head crashed",
+        "vastskyd/manager/derived/desired_state.py",
+        ("booted_s=node.booted_s", "booted_s=0.0"),
+        f"{_RECENT}::test_storage_host_is_reverted_while_the_head_crashes",
     ),
 )

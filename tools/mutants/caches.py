@@ -84,7 +84,10 @@ MUTANTS = (
         "bitmaps-not-merged",
         "an array is assembled from the bitmap of a leg that has lost nothing",
         _ACTIONS,
-        ("if self.cached else self.legs", "if False else self.legs"),
+        (
+            "merge_bitmaps(uuid, self.legs, self.doubtful, crashed=self.crashed)",
+            "arrays(()) or self.legs",
+        ),
         "legs_are_equal_after_the_head_and_a_storage_host_lost_power",
     ),
     _simulated(

@@ -17,8 +17,10 @@ from vastskyd.head.changes import Changes, tracked_device
 from vastskyd.head.closing import open_volumes
 from vastskyd.head.copy_throttle import CopyThrottle, copy_progress
 from vastskyd.head.deferrals import Deferrals
+from vastskyd.head.legs.bitmap_delays import BitmapDelays
 from vastskyd.head.legs.monitor import CLOSING_S, LegMonitor
 from vastskyd.head.legs.pauses import Pauses
+from vastskyd.head.legs.restarts import Restarts
 from vastskyd.head.legs.start_waits import LegWaits
 from vastskyd.head.legs.watch import LegWatch
 from vastskyd.head.observer import Observer, observe, stacks_in
@@ -69,7 +71,7 @@ from vastskyd.model.protocol.peer_requests import OpenUse, UseOpened
 from vastskyd.model.state.desired_state import HeadDesiredState, VolumeSpec
 from vastskyd.model.state.reliance import Need
 from vastskyd.model.state.reported_state import HeadReportedState, VolumeStatus
-from vastskyd.ports.host import ALL_DEVICES, Clock, DesiredStateMemory, Kernel
+from vastskyd.ports.host import ALL_DEVICES, Clock, DesiredStateMemory, Kernel, LegStartMemory
 from vastskyd.ports.peers import Peers
 from vastskyd.ports.route_monitor import RouteMonitor
 from vastskyd.ports.volume_target import ServedVolume
@@ -103,6 +105,8 @@ class HeadRole:
         routes: RouteMonitor,
         dead_after_s: float = DEAD_AFTER_S,
         memory: DesiredStateMemory | None = None,
+        leg_starts: LegStartMemory | None = None,
+        has_manager: Callable[[], bool] = lambda: True,
     ) -> None:
         self._memory = memory
         self._remembered = None if memory is None else memory.read()
@@ -119,8 +123,9 @@ class HeadRole:
         self._server = VolumeServer(kernel.volume_target, clock, dead_after_s, self._wake)
         self._throttle = CopyThrottle(kernel.dm)
         self._changes = Changes(kernel.pools)
+        self._restarts, self._delays = Restarts(leg_starts), BitmapDelays(has_manager)
         self._legs = LegWatch(
-            self._monitor, addresses, port, kernel, peers, clock, self._wake, routes
+            self._monitor, addresses, port, kernel, peers, clock, self._wake, routes, self._restarts
         )
         self._connections, self._masks = self._legs.connections, self._legs.masks
         self._scrubber = Scrubber(kernel.md, kernel.pools, clock, self._retry_bad_blocks, changed)
@@ -135,7 +140,7 @@ class HeadRole:
         self._assemblies = Assemblies(self._waits, kernel)
         self._deferrals = Deferrals()
         self._unmapping = Unmapping(kernel, self._server)
-        self._syncs = SyncSettings(kernel.md, clock)
+        self._syncs = SyncSettings(kernel.md, clock, self._delays)
         self._batches = BatchRunner(
             kernel, clock, self._unmapping, self.withheld, self._resyncs, self._syncs, changed
         )
@@ -145,7 +150,7 @@ class HeadRole:
         self._statuses: dict[VolumeId, VolumeStatus] = {}
         self._result = HeadReportedState(), 0
         self._copies = False
-        self._is_first_look = True
+        self._is_first_look, self._is_guided = True, False
         self._is_leaving, self._has_left = False, asyncio.Event()
         self._began_s = 0.0  # the last pass may have missed the timers that expired after this
 
@@ -204,7 +209,8 @@ class HeadRole:
             self._uses,
             self._exports,
         )
-        await asyncio.gather(*tasks, *(each.stop() for each in parts), return_exceptions=True)
+        stops = (each.stop() for each in parts)
+        await asyncio.gather(*tasks, *stops, self._syncs.keep_bits(), return_exceptions=True)
 
     @property
     def problems(self) -> dict[str, str]:
@@ -253,6 +259,9 @@ class HeadRole:
             if self._server.has_unguided_addresses():
                 self._server.look_unguided(await self._observer.look())
             return HeadReportedState(kernel_lacks=self._observer.kernel_lacks), 0
+        if not self._is_guided:
+            self._is_guided = True
+            self._restarts.keep_only(extent for extent, _ in leg_keys(desired.volumes))
         if self._memory is not None and desired is not self._remembered:
             self._memory.write(desired)
             self._remembered = desired
@@ -262,7 +271,7 @@ class HeadRole:
         busy = self._begin_pass(desired)
         await self._server.check_host()
         now_s = self._clock.monotonic_s()
-        changes.marked.update(self._waits.expired(now_s))
+        changes.marked.update(self._waits.expired(now_s), self._delays.changed(now_s))
         changes.marked.update(self._assemblies.next_in_turn(busy, now_s))
         changes.marked.update(self._deferrals.to_poll(now_s))
         changes.deferred, changes.volumes = self._deferrals.volumes(now_s), self._observer.specs
@@ -300,6 +309,8 @@ class HeadRole:
             self._begin(spec.id, self._masks.amend(spec, plan, observed, failures).actions, 0)
         for volume in sorted(self._blocked.given_up):
             self._begin(volume, plan_forced_removal(volume, observed), 0)
+        self._delays.keep_all()
+        await self._syncs.apply(last, observed)
 
     def _watch_legs(
         self, desired: HeadDesiredState, observed: ObservedDevices
@@ -440,10 +451,12 @@ class HeadRole:
         if new is None or new.epoch != old.epoch:
             self._waits.forget(old)
             self._bad_blocks.forget(old.id)
+            self._delays.forget(old.id)
             self._assemblies.turns.pop(old.id, None)
         gone = sorted(leg_keys([old]) - leg_keys([new] if new else []))
         self._connections.forget(gone)
         self._masks.forget(gone)
+        self._restarts.forget(extent for extent, _ in gone)
 
     def _plans(
         self,

@@ -2,11 +2,15 @@
 
 import logging
 from collections.abc import Awaitable, Callable, Container, Iterator
+from contextlib import suppress
 from functools import partial
+from typing import NamedTuple
 
+from vastskyd.head.legs.bitmap_delays import KEEPING_S, BitmapDelays
 from vastskyd.head.planning.observed import ObservedDevices
 from vastskyd.model.changes import without
 from vastskyd.model.cluster.parity import is_journal, split_array_number
+from vastskyd.model.errors import NotFoundError
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.state.desired_state import HeadDesiredState
 from vastskyd.ports.host import Clock
@@ -16,12 +20,15 @@ log = logging.getLogger(__name__)
 
 # Journals are small, and a failover waits for their resync.
 _JOURNAL_RATES_KIB_S = (200_000, 200_000)
-# Bursts of writes then find their regions still marked. md also updates the progress of a sync at
-# this interval (bitmap_cond_end_sync in drivers/md/md-bitmap.c), so a sync gets md's default.
-_BITMAP_DELAY_S, _SYNC_BITMAP_DELAY_S = 60, 5
 # During a sync, the settings are written again at this interval, in case a program changed them.
 _REWRITE_S = 30
 _STOP_PAUSE_S = 2.0
+
+
+class _Settings(NamedTuple):
+    rates: tuple[int, int]
+    delay_s: int
+    turn: int
 
 
 def foreign_checks(
@@ -37,10 +44,11 @@ def foreign_checks(
 
 
 class SyncSettings:
-    def __init__(self, md: Md, clock: Clock) -> None:
+    def __init__(self, md: Md, clock: Clock, delays: BitmapDelays) -> None:
+        self._delays = delays
         self._clock = clock
         self._md = md
-        self._set: dict[VolumeId, dict[str, tuple[int, ...]]] = {}
+        self._set: dict[VolumeId, dict[str, _Settings]] = {}
 
     def forget(self, volume: VolumeId) -> None:
         self._set.pop(volume, None)
@@ -62,14 +70,25 @@ class SyncSettings:
 
     async def apply(self, desired: HeadDesiredState, observed: ObservedDevices) -> None:
         usual = (desired.sync_rate_min_kib_s, desired.sync_rate_max_kib_s)
+        self._delays.look(desired, observed, self._clock.monotonic_s())
         before, self._set = self._set, without(self._set, observed.scope)
         for (volume, number), array in observed.arrays.items():
             if not array.running:
                 continue
             rates = _JOURNAL_RATES_KIB_S if is_journal(number) else usual
-            delay_s = _BITMAP_DELAY_S if array.sync_action == "idle" else _SYNC_BITMAP_DELAY_S
             turn = 0 if array.sync_action == "idle" else int(self._clock.monotonic_s() / _REWRITE_S)
-            if before.get(volume, {}).get(array.device) != (*rates, delay_s, turn):
+            new = _Settings(rates, self._delays.delay_s(volume), turn)
+            old = before.get(volume, {}).get(array.device)
+            if old is None or (old.rates, old.turn) != (rates, turn):
                 await self._md.set_sync_rate(array.device, *rates)
-                await self._md.set_bitmap_delay(array.device, delay_s)
-            self._set.setdefault(volume, {})[array.device] = (*rates, delay_s, turn)
+            if old is None or (old.delay_s, old.turn) != (new.delay_s, turn):
+                await self._md.set_bitmap_delay(array.device, new.delay_s)
+            self._set.setdefault(volume, {})[array.device] = new
+
+    async def keep_bits(self) -> None:
+        """Prepares for a time without vastskyd, in which this host advances no generation."""
+        arrays = [array for each in self._set.values() for array in each]
+        self._set = {}
+        for array in arrays:
+            with suppress(NotFoundError):
+                await self._md.set_bitmap_delay(array, KEEPING_S)

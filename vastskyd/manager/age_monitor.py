@@ -55,11 +55,16 @@ class AgeMonitor:
         self.witness: NodeId | None = None
         self.unrecorded: dict[DiskId, int] = {}
         self._interrupted: set[NodeId] = set()
+        self._booted: set[NodeId] = set()
         self._batch_s = 0.0
 
     def session_changed(self, node: NodeId) -> None:
         """The host may be reverted now, so its last report must reach its next desired state."""
         self._interrupted.add(node)
+
+    def take_boot(self, records: ClusterState, node: NodeId, boot_id: str) -> None:
+        if node in records.nodes and records.nodes[node].boot_id != boot_id:
+            self._booted.add(node)
 
     def take_stamp(self, records: ClusterState, node: NodeId, stamp: Stamp | None) -> None:
         if stamp is not None and ages.proves_rollback(records, node, stamp):
@@ -71,6 +76,8 @@ class AgeMonitor:
         for node in sorted(self._interrupted):
             ages.record_generations(context, records.disks_of(node))
             self.unrecorded |= {disk.id: disk.generation for disk in records.disks_of(node)}
+        for node in sorted(self._booted):
+            ages.record_boot(context, node)
         if context.monotonic_s >= self._batch_s:
             self._batch_s = context.monotonic_s + ages.BATCH_S
             ages.record_batch(context)
@@ -81,4 +88,5 @@ class AgeMonitor:
 
     def committed(self) -> None:
         self._interrupted.clear()
+        self._booted.clear()
         self.unrecorded.clear()

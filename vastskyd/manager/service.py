@@ -474,6 +474,7 @@ class Manager:
             return
         for disk in report.storage.disks:
             self._take_stamp(node, disk.unknown_stamp)
+        self._ages.take_boot(self._state, node, report.boot_id)
         after = node_status.with_report(report, self._shared).with_skew(report, at_s)
         if isinstance(request, peer_requests.PatchReport):
             if (report.life, request.base) != (life, number):

@@ -149,6 +149,11 @@ class NodeAgent:
         """Returns whether a manager has received a report with the field."""
         return field in self._delivered
 
+    @property
+    def is_heard(self) -> bool:
+        """Whether the last report has not failed."""
+        return self._last_sent is not None
+
     def wake(self, name: str) -> None:
         """Makes the service check its devices now."""
         self._wakeups[name].set()

@@ -47,7 +47,7 @@ from vastskyd.node.shutdown.departure import Departure
 from vastskyd.node.shutdown.dependent_heads import DependentHeads
 from vastskyd.ports.backup_runner import BackupRunner
 from vastskyd.ports.disks import Disks, Smart
-from vastskyd.ports.host import Clock, DesiredStateMemory, GenerationMemory, Kernel
+from vastskyd.ports.host import Clock, DesiredStateMemory, GenerationMemory, Kernel, LegStartMemory
 from vastskyd.ports.pair import PairPorts
 from vastskyd.ports.peers import ClusterFinder, Handler, Peers
 from vastskyd.ports.route_monitor import RouteMonitor
@@ -102,6 +102,7 @@ class Ports(msgspec.Struct, frozen=True):
     members: ManagerMembers | None = None
     generation: GenerationMemory | None = None
     head_memory: DesiredStateMemory | None = None
+    leg_starts: LegStartMemory | None = None
     ca: "ClusterCa | None" = None
     pair: PairPorts | None = None
     finder: ClusterFinder | None = None
@@ -283,6 +284,8 @@ class ClusterNode:
             self._routes.monitor,
             dead_after_s,
             ports.head_memory,
+            ports.leg_starts,
+            lambda: self.connected and self._agent.is_heard,
         )
         self._agent.add_service("backups", self._backups)
         self._agent.add_service("head", head)
@@ -559,12 +562,13 @@ class ClusterNode:
             self._storage.database.check_head(request.terms)
         if isinstance(request, peer_requests.EndPaths):
             await self._storage.end_paths(peer, request.extent, request.epoch)
-            return requests.Done()
+            return peer_requests.Drained(start_id=self._storage.start_id(request.extent))
         if isinstance(request, peer_requests.FlushPaths):
             cache = await self._storage.flush_paths(
                 peer, request.extent, request.epoch, write_back=request.write_back
             )
-            return peer_requests.Flushed(cache=cache)
+            start_id = self._storage.start_id(request.extent)
+            return peer_requests.Flushed(cache=cache, start_id=start_id)
         if isinstance(request, peer_requests.FindBadSectors):
             found = await self._storage.find_bad_sectors(
                 peer, request.extent, request.epoch, request.effort_s

@@ -46,6 +46,7 @@ from vastskyd.node.joining import from_disks, rejoin
 from vastskyd.node.joining.first_boot import join_with_credential
 from vastskyd.node.joining.foreign_volumes import refuse_foreign_volumes
 from vastskyd.node.kernel import HostKernel
+from vastskyd.node.leg_start_files import LegStartFiles
 from vastskyd.node.manager_client import across_restarts, with_key
 from vastskyd.node.manager_storage import ManagerStorage, delete_unneeded_secrets
 from vastskyd.node.managers import Managers, connection_delay_s
@@ -236,6 +237,7 @@ class Host:
             generation=storage.generation,
             pair=storage.pair,
             head_memory=DesiredStateFile(config.runtime_path / "head-state"),
+            leg_starts=LegStartFiles(config.runtime_path / "leg-starts"),
         )
         dead_after_s = self._config.timeouts.dead_after_s
         self._member = ClusterNode(identity, ports, *tuning(self._new_config), dead_after_s)

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from typing import NamedTuple, Protocol
 
+from vastskyd.model.ids import ExtentId
 from vastskyd.model.state.desired_state import HeadDesiredState
 from vastskyd.ports.block_counters import BlockStatistics
 from vastskyd.ports.crypt import Crypt
@@ -113,6 +114,23 @@ class DesiredStateMemory(Protocol):
         """Returns the state of the last `write` or None, but never an earlier state."""
 
     def write(self, state: HeadDesiredState) -> None: ...
+
+
+class LegStart(NamedTuple):
+    """The `Drained.start_id` of a leg's last connection. `has_changed`: md has used the leg since
+    an earlier one."""
+
+    epoch: int
+    start_id: str
+    has_changed: bool = False
+
+
+class LegStartMemory(Protocol):
+    """Stores a LegStart for each of the head's legs, until the host reboots."""
+
+    def read(self) -> dict[ExtentId, LegStart]: ...
+
+    def write(self, extent: ExtentId, start: LegStart | None) -> None: ...
 
 
 class Clock(Protocol):

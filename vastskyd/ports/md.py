@@ -146,13 +146,25 @@ class Md(Protocol):
         """Gives the members of a stopped array this UUID. A journal loses its entries, whose
         checksums include the UUID (drivers/md/raid5-cache.c, r5l_load_log)."""
 
-    async def merge_bitmaps(self, uuid: str, legs: tuple[str, ...]) -> tuple[str, ...]:
-        """Makes the next `assemble` resync every region that is dirty on any of the legs. Returns
-        the legs that have a readable superblock of the array. Does nothing if the array runs."""
+    async def merge_bitmaps(
+        self,
+        uuid: str,
+        legs: tuple[str, ...],
+        doubtful: tuple[str, ...] = (),
+        *,
+        crashed: bool = False,
+    ) -> tuple[str, ...]:
+        """After an unclean stop, makes the next `assemble` resync every region that is dirty on any
+        of the legs, and read and copy from the `doubtful` ones last, in their order. Returns the
+        legs that have a readable superblock of the array. Does nothing if the array runs.
+
+        A degraded array keeps its dirty regions in a clean stop too. If it was idle, it therefore
+        counts as unclean only with `crashed`. Repeat an interrupted call before `assemble`."""
 
     async def adopt_bitmap(self, device: str, leg: str) -> bool:
-        """Makes the next `add` of a former member also copy the regions that are dirty in its own
-        bitmap. Returns False if that is impossible, and the leg needs a full resync."""
+        """Makes the next `add` of a former member also copy the regions that are dirty on `leg`,
+        which is that member or a present one. md first resyncs them among the present members.
+        Returns False if that is impossible, and the former member needs a full resync."""
 
     def supports_bad_block_logs(self) -> bool:
         """Returns whether the kernel's page size allows them."""

@@ -191,6 +191,7 @@ class DaemonCluster:
             members=ports.members,
             generation=ports.generation,
             head_memory=ports.head_memory,
+            leg_starts=ports.leg_starts,
             pair=PairPorts(ports.pair_files, ports.database, lambda: ports.fence_agents),
         )
         member = self.members[ports.node] = ClusterNode(

@@ -16,9 +16,10 @@ from typing import Any, Protocol, cast
 from vastskyd.model.cluster.manager_records import Access
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import DamagedError, DeviceError, NoSpaceError, NotFoundError
-from vastskyd.model.ids import NodeId
+from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.state.desired_state import HeadDesiredState
 from vastskyd.model.state.route_faults import Finding, Symptom
+from vastskyd.ports.host import LegStart
 from vastskyd.ports.store import DatabaseFile, Store
 from vastskyd.ports.volume_target import WITHDRAWAL_S
 from vastskyd.simulator.backup_targets import FakeBackupRunner, FakeTarget
@@ -75,6 +76,20 @@ class FakeDesiredStateMemory:
         self.state = state
 
 
+class FakeLegStartMemory:
+    def __init__(self) -> None:
+        self._starts: dict[ExtentId, LegStart] = {}
+
+    def read(self) -> dict[ExtentId, LegStart]:
+        return dict(self._starts)
+
+    def write(self, extent: ExtentId, start: LegStart | None) -> None:
+        if start is None:
+            del self._starts[extent]
+        else:
+            self._starts[extent] = start
+
+
 @dataclass(frozen=True)
 class DaemonPorts:
     node: NodeId
@@ -90,6 +105,7 @@ class DaemonPorts:
     members: FakeManagerMembers
     generation: FakeGenerationMemory
     head_memory: FakeDesiredStateMemory
+    leg_starts: FakeLegStartMemory
     peers: SimPeers
     clock: SimClock
     pair_files: FakePairFiles
@@ -242,6 +258,7 @@ class World:
         self.shared = SharedMembers(self.network, self.spawn)
         self.generations: dict[str, int] = {}
         self._head_memories: dict[str, FakeDesiredStateMemory] = {}
+        self._leg_starts: dict[str, FakeLegStartMemory] = {}
         self.backup_targets: dict[str, FakeTarget] = {}
         self.slow_commits = 0.01
         # When each host last lost its power, and when it last got it back.
@@ -445,6 +462,7 @@ class World:
             members=FakeManagerMembers(self.shared, name, door),
             generation=FakeGenerationMemory(self.generations, name, self.failures.append),
             head_memory=self._head_memories.setdefault(name, FakeDesiredStateMemory()),
+            leg_starts=self._leg_starts.setdefault(name, FakeLegStartMemory()),
             peers=peers,
             clock=SimClock(self.rng(f"tokens:{name}:{self._lives}"), lambda: host.skew_s),
             pair_files=FakePairFiles(
@@ -529,6 +547,7 @@ class World:
         self.hosts[host].power_cut()
         self.generations.pop(host, None)
         self._head_memories.pop(host, None)
+        self._leg_starts.pop(host, None)
         if self.reboot_s is not None:
             self.spawn(self._reboot(host))
 

@@ -38,7 +38,8 @@ from vastskyd.storage.extents import outdated_status
 
 log = logging.getLogger(__name__)
 
-ADVANCE_S = 60.0
+# The manager must have recorded an advance before md's bitmap forgets the writes that caused it.
+ADVANCE_S = 20.0
 # After the last write. The later ones store what the manager has recorded about the first.
 _ADVANCES = 4
 
@@ -81,6 +82,7 @@ class DiskAges:
         self._ages: dict[DiskId, _Age] = {}
         self._newer: dict[DiskId, Stamp] = {}
         self._in_use: dict[ExtentId, DiskId] = {}
+        self._advancing = 0
 
     async def stop(self) -> None:
         await cancel_all(*(each.task for each in self._ages.values()))
@@ -214,7 +216,10 @@ class DiskAges:
         now_s, enrolled = self._clock.monotonic_s(), self._enrolled.get(disk)
         is_idle = age.task is None or age.task.done()
         if enrolled and is_idle and age.advances_left and now_s >= age.due_s:
-            age.due_s, age.advances_left = now_s + ADVANCE_S, age.advances_left - 1
+            # A host's disks advance together, so that the manager gets one report for all.
+            age.due_s = (now_s // ADVANCE_S + 1) * ADVANCE_S
+            age.advances_left -= 1
+            self._advancing += 1
             age.task = asyncio.create_task(self._advance(enrolled, age), name=f"advance {disk}")
 
     async def _advance(self, enrolled: EnrolledDisk, age: _Age) -> None:
@@ -234,7 +239,9 @@ class DiskAges:
             what = f"update the metadata of {enrolled.path}"
             log.warning("cannot %s: %s", what, as_vastsky_error(what, raised).message)
             age.advances_left = max(1, age.advances_left)
-        self._changed()
+        self._advancing -= 1
+        if not self._advancing:  # otherwise the next periodic pass reports it at the latest
+            self._changed()
 
 
 def _has_diverged(spec: DiskSpec, disk: EnrolledDisk) -> bool:

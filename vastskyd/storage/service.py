@@ -364,10 +364,18 @@ class StorageRole:
         await self.end_paths(head, extent, epoch, write_back=write_back)
         found = await self._kernel.dm.devices({extent_dm_uuid(extent)})
         if found and (sequence := await self._disks.flush_extent(found[0].device)):
-            return hashlib.sha256(f"{self._kernel.boot_id()} {sequence}".encode()).hexdigest()[:16]
+            return self._digest(sequence)
         if write_back:
             await self.end_paths(head, extent, epoch)
         return ""
+
+    def start_id(self, extent: ExtentId) -> str:
+        """Returns the id for peer_requests.Drained."""
+        disk = self._enrolled.holder_of(extent)
+        return "" if disk is None else self._digest(self._enrolled.all()[disk].block.sequence)
+
+    def _digest(self, sequence: str) -> str:
+        return hashlib.sha256(f"{self._kernel.boot_id()} {sequence}".encode()).hexdigest()[:16]
 
     async def progress(self, head: NodeId, own: NodeId) -> Progress:
         """The `own` head also uses extents that are not exported."""

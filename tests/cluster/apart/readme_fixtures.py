@@ -8,6 +8,8 @@ from tools.cluster.copies import compare_copies
 from tools.cluster.hosts import MIB, Hosts
 from tools.lab.guest import Disk, Guest
 from tools.lab.lab import Lab
+from vastskyd.model.ondisk.disk_metadata import AREA_START_BYTES, SLOT_BYTES, SLOT_OFFSETS_BYTES
+from vastskyd.model.ondisk.disk_metadata_slots import choose
 
 ROOT = Path(__file__).parents[3]
 HOSTS = ("host1", "host2", "host3")
@@ -80,6 +82,13 @@ def mount(guest: Guest, device: str = DEVICE, folder: str = FOLDER) -> str:
     """Mounts a volume, and returns the checksums of its files."""
     guest.run(f"mount {device} {folder}", LIMIT_S)
     return checksums(guest, folder)
+
+
+def generation(disk: Path) -> int:
+    """Returns the generation of the metadata in a disk's image."""
+    with disk.open("rb") as file:
+        start = file.read(AREA_START_BYTES)
+    return choose(tuple(start[at : at + SLOT_BYTES] for at in SLOT_OFFSETS_BYTES)).generation
 
 
 def _has_one_leader(cluster: Cluster) -> bool:

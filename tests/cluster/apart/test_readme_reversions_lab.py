@@ -14,23 +14,16 @@ from tests.cluster.apart.readme_fixtures import (
     VOLUME,
     administer,
     check_whole,
+    generation,
     mount,
     write_file,
 )
 from tools.cluster.cluster import Cluster, eventually
-from vastskyd.model.ondisk.disk_metadata import AREA_START_BYTES, SLOT_BYTES, SLOT_OFFSETS_BYTES
-from vastskyd.model.ondisk.disk_metadata_slots import choose
 
 pytestmark = pytest.mark.lab
 
 STOP = "systemctl stop vastskyd vastsky-etcd"
 STATE = "vastsky vastsky-etcd"
-
-
-def generation(disk: Path) -> int:
-    with disk.open("rb") as file:
-        start = file.read(AREA_START_BYTES)
-    return choose(tuple(start[at : at + SLOT_BYTES] for at in SLOT_OFFSETS_BYTES)).generation
 
 
 def test_leg_on_a_reverted_disk_is_rebuilt(readme: Cluster, tmp_path: Path) -> None:

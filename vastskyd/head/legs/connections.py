@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterable
 from contextlib import nullcontext
 from dataclasses import dataclass
 
+from vastskyd.head.legs.restarts import Restarts
 from vastskyd.head.planning.actions import Action, Connect
 from vastskyd.head.planning.observed import ObservedDevices
 from vastskyd.model.changes import without
@@ -21,7 +22,7 @@ from vastskyd.model.cluster.records import Transport
 from vastskyd.model.device_names import NO_CACHE, PathName, write_back_name
 from vastskyd.model.errors import LateError, UnreachableError
 from vastskyd.model.ids import ExtentId, NodeId
-from vastskyd.model.protocol.peer_requests import EndPaths, Flushed, FlushPaths
+from vastskyd.model.protocol.peer_requests import Drained, EndPaths, Flushed, FlushPaths
 from vastskyd.model.state.desired_state import Endpoint, LegSpec
 from vastskyd.ports.host import ALL_DEVICES, Clock
 from vastskyd.ports.peers import Peers
@@ -48,6 +49,10 @@ _PROBE_AFTER_S, _PROBE_S = 0.4, 1.4
 # A host without a new connection for this long may have left the cluster.
 _FORGET_S = 3600.0
 _CACHE_ID = re.compile(r"[0-9a-f]{16}")
+
+
+def _valid(digest: str) -> str:
+    return digest if _CACHE_ID.fullmatch(digest) else ""
 
 
 def retry_pause_s(failures: int) -> float:
@@ -110,7 +115,9 @@ class Connections:
         changed: Callable[[str], None],
         routes: RouteMonitor,
         slowdown: Callable[[], float],
+        restarts: Restarts,
     ) -> None:
+        self._restarts = restarts
         self._slowdown = slowdown
         self._routes = routes
         self._addresses = addresses
@@ -182,7 +189,9 @@ class Connections:
                 self._attempts.pop(key).task.cancel()
 
     def begin(self, action: Connect) -> None:
-        """Starts an attempt, unless one is running."""
+        """Starts an attempt, unless one is running, or the leg must be dropped first."""
+        if action.extent in self._restarts.outdated:
+            return
         key, server = (action.extent, action.epoch), action.server
         before, self._latest[server] = self._attempts.get(key), self._route(server, action)
         self._routes.suspect(self._latest[server])
@@ -307,11 +316,13 @@ class Connections:
 
     async def _connect_once(self, action: Connect, *, has_earlier: bool) -> None:
         async with self._asking[action.server]:
-            address, cache = await self._end_paths(action)
+            address, cache, start_id = await self._end_paths(action)
         self._set_silent(without(self.silent, [action.server]))
         if lost := {path for path in action.cached if path.cache != cache}:
             log.warning("leg %s: its disk may have lost unflushed writes", action.extent)
             self._lost |= lost
+            return
+        if self._restarts.note(action, start_id):
             return
         cache = (cache or NO_CACHE) if action.write_back else ""
         transport = action.endpoints[0].transport
@@ -346,9 +357,9 @@ class Connections:
             else:
                 return
 
-    async def _end_paths(self, action: Connect) -> tuple[str, str]:
+    async def _end_paths(self, action: Connect) -> tuple[str, str, str]:
         """Asks the storage host to close earlier connections. Returns the address at which it
-        answered, and the id of the disk's cache if that is needed and known."""
+        answered, the id of the disk's cache if that is needed and known, and its start id."""
         extent, epoch = action.extent, action.epoch
         request: FlushPaths | EndPaths = EndPaths(extent=extent, epoch=epoch)
         if action.write_back or action.cached:
@@ -367,7 +378,8 @@ class Connections:
         if attempt:
             attempt.asked_s = math.inf
         cache = answer.cache if isinstance(answer, Flushed) else ""
-        return address, cache if _CACHE_ID.fullmatch(cache) else ""
+        start_id = answer.start_id if isinstance(answer, Drained) else ""
+        return address, _valid(cache), _valid(start_id)
 
     async def _connect_by(self, endpoint: Endpoint, action: Connect, cache: str) -> None:
         network = endpoint.network

@@ -41,12 +41,16 @@ _SUSPEND_AGAIN_S = 0.5
 # Shorter than a departing host of any release waits for its legs to be dropped.
 CLOSING_S = 5.0
 _UNMAPPED = Facts(path=Path.UNMAPPED, queues_io=False)
+_RESTARTED = LegFailure(
+    False, "its host or disk has restarted, so it needs the recent writes again"
+)
 
 
 class Signals(msgspec.Struct, frozen=True, kw_only=True):
     """What the connections, the I/O counters and the searches show; see Facts."""
 
     lost_caches: Container[PathName] = ()
+    outdated: Container[ExtentId] = ()
     stalls: Mapping[ExtentId, Stall] = {}
     searches: Mapping[ExtentId, Search] = {}
     idle: Container[ExtentId] = ()
@@ -144,7 +148,8 @@ class LegMonitor:
                 is_unreachable=extent in signals.unreachable,
                 served_s=signals.served_s.get(extent, NEVER),
                 is_refused=seen is not None and is_refused_again(known, seen, observed, now_s),
-                fault=find_fault(known, spec, seen, observed, signals.lost_caches),
+                fault=find_fault(known, spec, seen, observed, signals.lost_caches)
+                or (_RESTARTED if extent in signals.outdated else None),
             )
             watched.facts = _with_role(facts, want, observed, signals.silent) if want else facts
             if want and watched.facts.is_departing and self._may_stop_first(want, observed, now_s):

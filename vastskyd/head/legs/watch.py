@@ -10,6 +10,7 @@ from vastskyd.head.legs.connections import Connections
 from vastskyd.head.legs.masks import Masks
 from vastskyd.head.legs.monitor import Decisions, LegMonitor, Signals
 from vastskyd.head.legs.pacing import Pacing
+from vastskyd.head.legs.restarts import Restarts
 from vastskyd.head.legs.stalls import Stalls
 from vastskyd.head.observer import Observer
 from vastskyd.head.planning.backlogs import SAMPLE_S
@@ -38,7 +39,9 @@ class LegWatch:
         clock: Clock,
         changed: Callable[[str], None],
         routes: RouteMonitor,
+        restarts: Restarts,
     ) -> None:
+        self._restarts = restarts
         self._monitor = monitor
         self._clock = clock
         self._changed = changed
@@ -50,7 +53,15 @@ class LegWatch:
         self.masks = Masks(port, kernel, peers, clock, changed)
         self.blocking = BlockingSectors(self.masks.find, clock, changed)
         self.connections = Connections(
-            addresses, port, kernel.initiator, peers, clock, changed, routes, self._slowdown
+            addresses,
+            port,
+            kernel.initiator,
+            peers,
+            clock,
+            changed,
+            routes,
+            self._slowdown,
+            restarts,
         )
 
     def _slowdown(self) -> float:
@@ -91,7 +102,9 @@ class LegWatch:
         stalls, now_s = self._stalls, self._clock.monotonic_s()
         stalls.follow(desired, observed)
         self.connections.note_paths(observed.paths)
+        self._restarts.look(desired, observed)
         signals = Signals(
+            outdated=self._restarts.outdated,
             lost_caches=self.connections.lost_caches(observed),
             stalls=stalls.waiting,
             searches=self.masks.look(desired, observed, busy),

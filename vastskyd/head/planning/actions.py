@@ -35,7 +35,7 @@ class Connect(msgspec.Struct, frozen=True):
     `Connections` runs this in the background: an unresponsive host must not delay other legs.
 
     `cached` are the earlier write-back connections. If the disk has lost the cache of one, the leg
-    is not connected.
+    is not connected. `is_member`: an array has used the leg over an earlier connection.
     """
 
     extent: ExtentId
@@ -48,6 +48,7 @@ class Connect(msgspec.Struct, frozen=True):
     port: int = 0
     write_back: bool = False
     cached: tuple[PathName, ...] = ()
+    is_member: bool = False
 
 
 class DeviceAction(msgspec.Struct, frozen=True):
@@ -174,16 +175,17 @@ class SetArrayUuid(DeviceAction, frozen=True):
 
 
 class AssembleArray(DeviceAction, frozen=True):
-    """`cached`: any of the legs may have lost unflushed writes."""
+    """`crashed` and `doubtful` are as in Md.merge_bitmaps."""
 
     volume: VolumeId
     segment: int
     legs: tuple[str, ...]
-    cached: bool = False
+    crashed: bool = False
+    doubtful: tuple[str, ...] = ()
 
     async def run(self, kernel: Kernel) -> None:
         uuid, name = _array_names(self.volume, self.segment)
-        legs = await kernel.md.merge_bitmaps(uuid, self.legs) if self.cached else self.legs
+        legs = await kernel.md.merge_bitmaps(uuid, self.legs, self.doubtful, crashed=self.crashed)
         if not legs:
             raise DeviceError(f"no leg of segment {self.segment} has a readable md superblock")
         await kernel.md.assemble(uuid, name, legs)
@@ -193,11 +195,9 @@ class FindArray(CreateArray, frozen=True):
     """Assembles the array from the legs that carry its superblock, or creates it if none does. For
     a segment whose records do not say whether its array was ever created."""
 
-    cached: bool = False
-
     async def run(self, kernel: Kernel) -> None:
         if legs := await former_members(kernel, array_uuid(self.volume, self.segment), self.legs):
-            await AssembleArray(self.volume, self.segment, legs, self.cached).run(kernel)
+            await AssembleArray(self.volume, self.segment, legs).run(kernel)
         else:
             await super().run(kernel)
 
@@ -244,10 +244,15 @@ class FailMember(DeviceAction, frozen=True):
 
 
 class RemoveMember(DeviceAction, frozen=True):
+    """If the leg returns, it also gets the regions that are now dirty on the member `survivor`."""
+
     array: str
     leg: str
+    survivor: str = ""
 
     async def run(self, kernel: Kernel) -> None:
+        if self.survivor:
+            await kernel.md.adopt_bitmap(self.array, self.survivor)
         await kernel.md.remove(self.array, self.leg)
 
 

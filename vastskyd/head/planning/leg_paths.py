@@ -57,7 +57,7 @@ def connect(
         return None
     ours = [path for path in observed.paths_to(leg.extent) if path.name.epoch == spec.epoch]
     dead = {path.name.network for path in ours if not path.alive}
-    first = index % len(leg.endpoints)
+    seen, first = observed.leg(leg.extent, spec.epoch), index % len(leg.endpoints)
     endpoints = leg.endpoints[first:] + leg.endpoints[:first]
     return Connect(
         extent=leg.extent,
@@ -70,6 +70,7 @@ def connect(
         port=leg.port,
         write_back=leg.wants_write_back,
         cached=tuple(path.name for path in ours if path.name.is_cached),
+        is_member=seen is not None and observed.array_with(seen) is not None,
     )
 
 

@@ -121,10 +121,13 @@ class LinuxMd(Repairs):
         )
         if not portable.would_store_block_size(device):
             await self._prepare(legs, with_log=_has_log(uuid))
-            return device
-        await self.stop(device)
-        await self._rewrite(portable.mark_as_used, legs)
-        return await self.assemble(uuid, name, legs)
+        else:
+            await self.stop(device)
+            await self._rewrite(portable.mark_as_used, legs)
+            device = await self.assemble(uuid, name, legs)
+        clear = partial(lost_writes.clear_new_bitmap, leg=legs[0])
+        await self._scrub("bitmap", f"clear the bitmap of {device}", device, clear)
+        return device
 
     async def _rewrite[T](self, act: Callable[[tuple[str, ...]], T], legs: tuple[str, ...]) -> T:
         what = f"update the superblocks of {', '.join(legs)}"
@@ -159,11 +162,18 @@ class LinuxMd(Repairs):
         self._plain.require_idle(uuid, ", ".join(legs))
         await self._rewrite(partial(identity.set_uuid, uuid), legs)
 
-    async def merge_bitmaps(self, uuid: str, legs: tuple[str, ...]) -> tuple[str, ...]:
+    async def merge_bitmaps(
+        self,
+        uuid: str,
+        legs: tuple[str, ...],
+        doubtful: tuple[str, ...] = (),
+        *,
+        crashed: bool = False,
+    ) -> tuple[str, ...]:
         self._plain.require_idle(uuid, ", ".join(legs))
         if await self._with_uuid(uuid) is not None:
             return legs
-        act = partial(lost_writes.merge_bitmaps, uuid, legs)
+        act = partial(lost_writes.merge_bitmaps, uuid, legs, doubtful, crashed=crashed)
         what = f"merge the bitmaps of {', '.join(legs)}"
         return await self._calls.call(act, CALL_TIMEOUT_S, what, exclusive_key=f"md:{uuid}")
 

@@ -1,8 +1,9 @@
-"""Makes md resync the regions in which a leg may have lost cached writes.
+"""Makes md resync the regions in which a leg may have lost writes.
 
-Each leg's own bitmap covers those regions: md sets a bit with FUA before the write, and stores a
-cleared bit only behind a flush of that leg (drivers/md/md.c, md_super_write). But md never consults
-it. It assembles an array from one leg's bitmap (md-bitmap.c, read_sb_page), and copies to a
+A leg's own bitmap covers its cached writes: md sets a bit with FUA before the write, and stores a
+cleared bit only behind a flush of that leg (drivers/md/md.c, md_super_write). The other legs'
+bitmaps cover the recent writes that it has lost by a reversion. But md consults neither.
+It assembles an array from one leg's bitmap (md-bitmap.c, read_sb_page), and copies to a
 returning leg only what was written while the array was degraded (bitmap_endwrite).
 
 These functions may sleep in the kernel, so run them through kernel/call_client.py.
@@ -10,12 +11,15 @@ These functions may sleep in the kernel, so run them through kernel/call_client.
 
 import re
 import struct
+import time
+from collections.abc import Mapping
+from contextlib import suppress
 from itertools import batched
 
 import msgspec
 
 from vastskyd.kernel import direct_io, sysfs
-from vastskyd.kernel.md import attributes, superblock
+from vastskyd.kernel.md import attributes, bad_blocks, resync_sources, superblock
 from vastskyd.model.errors import DeviceError, NotFoundError
 from vastskyd.model.units import MD_DATA_OFFSET_BYTES, SECTOR_BYTES, align_up
 
@@ -25,6 +29,8 @@ _HEADER_BYTES = 256
 _MAGIC = b"bitm"
 # A write to sysfs is limited to a page.
 _RANGES_AT_ONCE = 200
+# md clears and stores a bit in three sweeps.
+_SWEEP_S, _SWEEPS_MAX = 0.01, 100
 
 
 class _Bitmap(msgspec.Struct, frozen=True):
@@ -49,27 +55,58 @@ class _Bitmap(msgspec.Struct, frozen=True):
         return self.content[:_HEADER_BYTES] + merged.to_bytes(len(bits), "little")
 
 
-def merge_bitmaps(uuid: str, legs: tuple[str, ...]) -> tuple[str, ...]:
-    """Gives the legs of a stopped array the union of their bitmaps, and marks all as dirty if one
-    is. Returns the legs that have a readable superblock of the array.
+def merge_bitmaps(
+    uuid: str, legs: tuple[str, ...], doubtful: tuple[str, ...] = (), *, crashed: bool = False
+) -> tuple[str, ...]:
+    """Implements ports.md.Md.merge_bitmaps for a stopped array.
 
     It must precede the assembly, which overwrites all bitmaps with one (md-bitmap.c, bitmap_load).
     """
     found = {leg: read for leg in legs if (read := _read_member(uuid, leg)) is not None}
-    states = {superblock.state(block).resync_from for block, _ in found.values()}
-    bitmaps = [bitmap for _, bitmap in found.values()]
-    contents = {None if each is None else (each.chunk_bytes, each.dirty) for each in bitmaps}
-    if states <= {None} or len(states) == len(contents) == 1:
+    views = {leg: _view(block, bitmap) for leg, (block, bitmap) in found.items()}
+    if not resync_sources.is_unclean(views.values(), crashed=crashed):
         return tuple(found)
-    # The superblocks come first, so that the legs still disagree after an interruption.
-    for leg, (block, _) in found.items():
-        if (state := superblock.state(block)).resync_from != 0:
-            dirty = superblock.with_state(block, msgspec.structs.replace(state, resync_from=0))
-            direct_io.write(leg, superblock.OFFSET_BYTES, dirty)
+    # The superblocks come first, so that the array is still unclean after an interruption.
+    blocks = {leg: block for leg, (block, _) in found.items()}
+    refusing = _make_dirty(blocks, resync_sources.new_slots(views, doubtful))
+    if refusing:  # md will drop such a leg, but mdadm assembles nothing if two legs claim a slot
+        _make_dirty(blocks, views[refusing[0]].slots)
+    bitmaps = [bitmap for _, bitmap in found.values()]
     for leg, (_, bitmap) in found.items():
         if bitmap is not None and (union := _union(bitmap, bitmaps)) != bitmap.dirty:
-            direct_io.write(leg, bitmap.offset_bytes, bitmap.with_dirty(union))
+            with suppress(DeviceError):  # md drops that leg too
+                direct_io.write(leg, bitmap.offset_bytes, bitmap.with_dirty(union))
     return tuple(found)
+
+
+def _view(block: bytes, bitmap: _Bitmap | None) -> resync_sources.LegView:
+    state = superblock.state(block)
+    return resync_sources.LegView(
+        number=superblock.device_number(block),
+        events=state.events,
+        slots={number: state.roles[number] for number in state.placed},
+        is_clean=state.resync_from is None,
+        is_degraded=len(state.placed) < superblock.slot_count(block),
+        has_bits=bitmap is not None and bool(bitmap.dirty),
+    )
+
+
+def _make_dirty(blocks: dict[str, bytes], slots: Mapping[int, int]) -> list[str]:
+    """Stores the slots in the superblocks, and marks them as dirty. Updates `blocks`, and returns
+    the legs that refuse the write."""
+    refusing = []
+    for leg, block in blocks.items():
+        state = superblock.state(block)
+        moved = {number: slots[number] for number in state.placed & slots.keys()}
+        roles = tuple(moved.get(number, role) for number, role in enumerate(state.roles))
+        if (dirty := msgspec.structs.replace(state, roles=roles, resync_from=0)) != state:
+            try:
+                direct_io.write(leg, superblock.OFFSET_BYTES, superblock.with_state(block, dirty))
+            except DeviceError:
+                refusing.append(leg)
+            else:
+                blocks[leg] = superblock.with_state(block, dirty)
+    return refusing
 
 
 def _union(own: _Bitmap, bitmaps: list[_Bitmap | None]) -> int:
@@ -90,7 +127,25 @@ def adopt_bitmap(array: str, leg: str) -> bool:
         return False
     for batch in batched(ranges(bitmap.dirty), _RANGES_AT_ONCE):
         sysfs.write_attribute(directory / "bitmap_set_bits", " ".join(batch))
+    bad_blocks.skip_in_resync(array)  # the new bits start a resync (md-bitmap.c, bitmap_dirty_bits)
     return True
+
+
+def clear_new_bitmap(array: str, leg: str) -> None:
+    """Has md clear the bits that mdadm sets in a new array. They would look like recent writes, and
+    cause a full resync after an early failure."""
+    time_base = attributes.directory(array) / "bitmap/time_base"
+    if (usual := sysfs.attribute(time_base)) is None:
+        return
+    block = _read_superblock(leg)
+    sysfs.write_attribute(time_base, str(_SWEEP_S))
+    try:
+        for _ in range(_SWEEPS_MAX):
+            if (bitmap := _read_bitmap(leg, block)) is None or not bitmap.dirty:
+                return
+            time.sleep(_SWEEP_S)
+    finally:
+        sysfs.write_attribute(time_base, usual)
 
 
 def ranges(chunks: int) -> list[str]:
@@ -130,5 +185,7 @@ def _read_bitmap(leg: str, block: bytes) -> _Bitmap | None:
     length_bytes = align_up(_HEADER_BYTES + -(-chunks // 8), direct_io.BLOCK_BYTES)
     if offset_bytes + length_bytes > MD_DATA_OFFSET_BYTES:
         return None
-    content = direct_io.read(leg, offset_bytes, length_bytes, settled=True)
+    content = head
+    if length_bytes > len(head):
+        content = direct_io.read(leg, offset_bytes, length_bytes, settled=True)
     return _Bitmap(offset_bytes, content, chunk_bytes, chunks)

@@ -221,6 +221,15 @@ def state(block: bytes) -> ArrayState:
     )
 
 
+def slot_count(block: bytes) -> int:
+    return int(_ARRAY.unpack_from(block, _ARRAY_AT)[-1])
+
+
+def device_number(block: bytes) -> int:
+    """Returns the leg's device number, which is its index in `ArrayState.roles`."""
+    return int(_DEV_NUMBER.unpack_from(block, _DEV_NUMBER_AT)[0])
+
+
 def has_journal(block: bytes) -> bool:
     return bool(_HEAD.unpack_from(block)[2] & _FEATURE_JOURNAL)
 

@@ -100,6 +100,9 @@ class Dependents:
             self.add_volumes(self._records.indexes.attached_on.get(node, ()))
             for disk in self._records.disks_of(node):
                 self._add_volumes_on(disk)
+        elif isinstance(old, Node) and isinstance(new, Node) and old.booted_s != new.booted_s:
+            for disk in self._records.disks_of(node):
+                self._add_volumes_on(disk)
 
     def _follow_disk(self, old: Record | None, new: Record | None) -> None:
         nodes = {disk.node for disk in (old, new) if isinstance(disk, Disk)}

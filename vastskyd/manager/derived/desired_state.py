@@ -14,6 +14,7 @@ from vastskyd.manager.state.caches import is_cached, is_looped_back, is_write_ba
 from vastskyd.manager.state.clones import has_readers
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.encryption import crypt_spec
+from vastskyd.manager.state.first_reports import first_report_left_s
 from vastskyd.manager.state.groups.heads import with_followers
 from vastskyd.manager.state.leg_status import (
     fork_revision,
@@ -452,6 +453,8 @@ def _leg_spec(
         reads_directly=reads_directly,
         disk=extent.disk,
         returned=returned and not disk.hung,
+        offline=not (own or node_status.online or first_report_left_s(context, node.id)),
+        booted_s=node.booted_s,
     )
 
 

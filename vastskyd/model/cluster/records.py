@@ -193,6 +193,9 @@ class Node(SparseRecord):
     disks. If it is a manager of the old cluster, it cannot learn of this one."""
     level: int = 0
     """The protocol level of its release; 0 if not known."""
+    boot_id: str = ""
+    booted_s: PointInTime = 0.0
+    """When the manager last saw `boot_id` change; 0 if it never has."""
 
     @property
     def is_stopped(self) -> bool:

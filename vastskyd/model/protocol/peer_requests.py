@@ -78,7 +78,7 @@ class CompareHistory(Record):
 
 class EndPaths(Record):
     """Head to storage host, before every connection to an extent, including the first: close the
-    earlier connections, so that none of their writes can still reach the disk. Answer: Done.
+    earlier connections, so that none of their writes can still reach the disk. Answer: Drained.
     BusyError: such writes are still in flight.
     """
 
@@ -86,6 +86,13 @@ class EndPaths(Record):
     epoch: int
     terms: Terms = ()
     """Those of the database that the head follows."""
+
+
+class Drained(Record):
+    """`start_id` changes when the host reboots or the disk is plugged in again. It is empty if that
+    is not known."""
+
+    start_id: str = ""
 
 
 class FlushPaths(Record):
@@ -98,7 +105,7 @@ class FlushPaths(Record):
     terms: Terms = ()
 
 
-class Flushed(Record):
+class Flushed(Drained, kw_only=True):
     """`cache` identifies the disk's cache. It changes when the host reboots or the disk is plugged
     in again. It is empty if the flush failed or the kernel has no such id; the export is then
     write-through."""
@@ -463,7 +470,7 @@ _NODE_METHODS: Methods = {
     "probe": (Probe, ProbeResult),
     "ping": (Ping, Done),
     "compare_history": (CompareHistory, CompareHistory),
-    "end_paths": (EndPaths, Done),
+    "end_paths": (EndPaths, Drained),
     "flush_paths": (FlushPaths, Flushed),
     "check_progress": (CheckProgress, Progress),
     "check_reliance": (CheckReliance, Reliance),

@@ -271,6 +271,10 @@ class LegSpec(SparseRecord):
     disk: DiskId | None = None
     returned: bool = False
     """It is behind, and lacks only its resync. This is for `status --local`."""
+    offline: bool = False
+    """Its host has no session with the manager, which therefore records none of its generations."""
+    booted_s: PointInTime = 0.0
+    """`Node.booted_s` of its host."""
 
     @property
     def wants_write_back(self) -> bool:

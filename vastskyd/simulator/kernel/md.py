@@ -159,12 +159,20 @@ class FakeMd:
             work = set_uuid(uuid, [self._kernel.find(leg) for leg in legs])
             await self._kernel.call("set the UUID", work, CALL_TIMEOUT_S, exclusive_key=uuid)
 
-    async def merge_bitmaps(self, uuid: str, legs: tuple[str, ...]) -> tuple[str, ...]:
+    async def merge_bitmaps(
+        self,
+        uuid: str,
+        legs: tuple[str, ...],
+        doubtful: tuple[str, ...] = (),
+        *,
+        crashed: bool = False,
+    ) -> tuple[str, ...]:
         async with self._door.step("md.merge_bitmaps"):
             self._plain.require_idle(uuid, ", ".join(legs))
             if self._by_uuid(uuid) is not None:
                 return legs
-            work = merge_bitmaps(uuid, [self._kernel.find(leg) for leg in legs])
+            blocks = [self._kernel.find(leg) for leg in legs]
+            work = merge_bitmaps(uuid, blocks, doubtful, crashed=crashed)
             return await self._kernel.call("merge", work, CALL_TIMEOUT_S, exclusive_key=uuid)
 
     async def adopt_bitmap(self, device: str, leg: str) -> bool:

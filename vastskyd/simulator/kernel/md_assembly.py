@@ -66,6 +66,10 @@ async def assemble(kernel: KernelState, uuid: str, name: str, blocks: list[Block
         raise DeviceError(f"{name}: no leg has a superblock of the array")
     freshest = max(found, key=lambda leg: leg.super.events).super
     accepted = [leg for leg in found if is_fresh(leg.super, freshest)]
+    claims = [(dict(leg.super.roles).get(leg.super.member), leg.super.events) for leg in accepted]
+    if len(set(claims)) < len(claims):  # Assemble.c, load_devices
+        raise DeviceError(f"{name}: two legs appear to have very similar superblocks")
+    accepted.sort(key=lambda leg: dict(freshest.roles)[leg.super.member])
     return await _start(kernel, name, accepted, freshest, None)
 
 

@@ -1,7 +1,10 @@
 """Reads, compares and rewrites the superblocks and bitmaps on simulated legs."""
 
+from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
 
+from vastskyd.kernel.md.resync_sources import LegView, is_unclean, new_slots
 from vastskyd.simulator.kernel.array import SUPER_GRAIN
 from vastskyd.simulator.kernel.array_members import LegBitmap, LegSuper
 from vastskyd.simulator.kernel.blocks import (
@@ -36,23 +39,48 @@ async def set_uuid(uuid: str, blocks: list[Block]) -> None:
             await block.submit(Bio(Op.WRITE_META, SUPER_GRAIN, replace(found, array_uuid=uuid)))
 
 
-async def merge_bitmaps(uuid: str, blocks: list[Block]) -> tuple[str, ...]:
+async def merge_bitmaps(
+    uuid: str, blocks: list[Block], doubtful: tuple[str, ...], *, crashed: bool
+) -> tuple[str, ...]:
     """Does what kernel/md/lost_writes.py does."""
-    found = await find_legs(uuid, blocks)
-    if not all(leg.super.clean for leg in found):
-        bitmaps = [await leg.block.submit(Bio(Op.READ_META, BITMAP_GRAIN)) for leg in found]
-        union = 0
-        for bitmap in bitmaps:
-            union |= bitmap.bits if isinstance(bitmap, LegBitmap) else 0
-        for leg in found:
-            if leg.super.clean:
-                dirty = replace(leg.super, clean=False)
-                await leg.block.submit(Bio(Op.WRITE_META, SUPER_GRAIN, dirty))
-        for leg, bitmap in zip(found, bitmaps, strict=True):
-            if isinstance(bitmap, LegBitmap) and bitmap.bits != union:
-                merged = replace(bitmap, bits=union)
-                await leg.block.submit(Bio(Op.WRITE_META, BITMAP_GRAIN, merged))
-    return tuple(leg.block.path for leg in found)
+    found, bitmaps, union = [], {}, 0
+    for leg in await find_legs(uuid, blocks):
+        with suppress(IoError):
+            bitmap = await leg.block.submit(Bio(Op.READ_META, BITMAP_GRAIN))
+            found.append(leg)
+            if isinstance(bitmap, LegBitmap):
+                bitmaps[leg.block], union = bitmap, union | bitmap.bits
+    views = {leg.block.path: _view(leg.super, bitmaps.get(leg.block)) for leg in found}
+    if is_unclean(views.values(), crashed=crashed):
+        supers = {leg.block: leg.super for leg in found}
+        if refusing := await _make_dirty(supers, new_slots(views, doubtful)):
+            await _make_dirty(supers, views[refusing[0].path].slots)
+        for block, bitmap in bitmaps.items():
+            if bitmap.bits != union:
+                with suppress(IoError):
+                    await block.submit(
+                        Bio(Op.WRITE_META, BITMAP_GRAIN, replace(bitmap, bits=union))
+                    )
+    return tuple(views)
+
+
+def _view(leg: LegSuper, bitmap: LegBitmap | None) -> LegView:
+    is_degraded, has_bits = len(leg.roles) < leg.copies, bool(bitmap and bitmap.bits)
+    return LegView(leg.member, leg.events, dict(leg.roles), leg.clean, is_degraded, has_bits)
+
+
+async def _make_dirty(supers: dict[Block, LegSuper], slots: Mapping[int, int]) -> list[Block]:
+    refusing = []
+    for block, old in supers.items():
+        roles = tuple((number, slots.get(number, slot)) for number, slot in old.roles)
+        if (dirty := replace(old, roles=roles, clean=False)) != old:
+            try:
+                await block.submit(Bio(Op.WRITE_META, SUPER_GRAIN, dirty))
+            except IoError:
+                refusing.append(block)
+            else:
+                supers[block] = dirty
+    return refusing
 
 
 async def adopt_bitmap(array: Raid1Array, block: Block) -> bool:

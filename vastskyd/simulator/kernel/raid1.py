@@ -230,7 +230,6 @@ class Raid1Array(FakeArray):
         return super().fault(member)
 
     async def initialise(self) -> None:
-        self.bits = self.all_bits()
         await self.write_bitmap(self.working())
         await super().initialise()
 
@@ -292,12 +291,15 @@ class Raid1Array(FakeArray):
         await asyncio.gather(*(self.kernel.spawn(self._try(member, flush)) for member in targets))
 
     async def set_bits(self, bits: int) -> None:
-        """Marks grains as dirty, like a write to bitmap_set_bits."""
+        """Marks grains as dirty, like a write to bitmap_set_bits, which also starts a resync."""
         async with self._lock, self._bitmap_lock:
             self.bits |= bits
             self.needed |= bits
             self._unused &= ~bits
             await self.write_bitmap(self.working())
+        if self._sync_task is None or self._sync_task.done():
+            self.need_resync |= self.needed
+            self.start_sync()
 
     async def _set_bit(self, grain: int) -> None:
         if self.bits >> grain & 1:

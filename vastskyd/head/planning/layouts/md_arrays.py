@@ -109,7 +109,10 @@ class MdLayout(SegmentLayout):
             return
         draft.actions += [release(seen) for seen in faulty if seen.queues_io]
         if faulty and not cut and answers:
-            draft.actions.append(RemoveMember(array.device, faulty[0].device))
+            leg = wanted.get(faulty[0].name.extent)
+            may_return = array.level == 1 and leg is not None and not leg.leaving
+            survivor = next((seen.device for seen in in_sync if may_return), "")
+            draft.actions.append(RemoveMember(array.device, faulty[0].device, survivor))
 
     def build(self, draft: Draft, segment: ObservedSegment) -> None:
         if segment.array is not None:

@@ -15,6 +15,7 @@ from vastskyd.head.planning.layouts.array_legs import (
 )
 from vastskyd.head.planning.layouts.contract import Draft
 from vastskyd.head.planning.layouts.md_arrays import MdLayout, add_member, is_quiet
+from vastskyd.head.planning.layouts.restarted_legs import doubtful_last
 from vastskyd.head.planning.observed import (
     ObservedDevices,
     ObservedSegment,
@@ -37,11 +38,13 @@ class Raid1(MdLayout):
         if spec.split and segment.spec.in_doubt:
             draft.actions.append(SetArrayUuid(spec.id, index, legs))
         if segment.spec.initialised:
-            draft.actions.append(AssembleArray(spec.id, index, legs, segment.spec.cached))
+            crashed = any(leg.suspect for leg in segment.spec.legs)
+            doubtful = doubtful_last(segment.spec, there)
+            draft.actions.append(AssembleArray(spec.id, index, legs, crashed, doubtful))
             return
         copies, size_bytes = spec.copies_of(segment.spec), guarded_length(segment.spec.length_bytes)
         draft.actions.append(
-            FindArray(spec.id, index, legs, copies, size_bytes, segment.spec.cached)
+            FindArray(spec.id, index, legs, copies, size_bytes)
             if segment.spec.in_doubt
             else CreateArray(spec.id, index, legs, copies, size_bytes)
         )

@@ -100,11 +100,21 @@ def record_generations(context: PlanningContext, disks: Iterable[Disk]) -> None:
 
 
 def record_batch(context: PlanningContext) -> None:
-    """Records the disks that are furthest ahead of their records."""
-    disks = context.records.disks
-    leads = ((_known_generation(context, d) - d.generation, d.id) for d in disks.values())
-    batch = heapq.nlargest(BATCH_DISKS, (each for each in leads if each[0]))
-    record_generations(context, [disks[disk] for _, disk in batch])
+    """Records the disks that are furthest ahead of their records. The managers' come first, because
+    the leader loses its reports when its own host is reverted."""
+    disks, cluster = context.records.disks, context.records.the_cluster()
+    managers = cluster.managers or (cluster.manager,)
+    leads = ((d, _known_generation(context, d) - d.generation) for d in disks.values())
+    batch = heapq.nlargest(BATCH_DISKS, ((d.node in managers, n, d.id) for d, n in leads if n))
+    record_generations(context, [disks[disk] for _, _, disk in batch])
+
+
+def record_boot(context: PlanningContext, node: NodeId) -> None:
+    """Records when a host has restarted. Its legs are then the least trusted source of a resync."""
+    known, report = context.records.nodes.get(node), context.node_status[node].report
+    if known and report and report.boot_id != known.boot_id:
+        booted_s = context.wall_s if known.boot_id else 0.0
+        context.records.update(known, boot_id=report.boot_id, booted_s=booted_s)
 
 
 def follow_age(context: PlanningContext, disk: Disk, status: DiskStatus) -> None:
