@@ -13,6 +13,7 @@ from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
+from tests.cluster.volume_fixtures import FEW_SLOTS, forget_recent_writes
 from tools.cluster.checks import CheckError, require
 from tools.cluster.cluster import (
     LAYOUT,
@@ -330,6 +331,8 @@ def row(
     """Writers on these volumes from before the fault until all is well again; then every
     acknowledged block must be there, on every copy."""
     head = cluster[HEAD]
+    if slots == FEW_SLOTS:
+        forget_recent_writes(head)
     made = Row(
         cluster,
         name,

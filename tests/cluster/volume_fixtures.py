@@ -7,6 +7,7 @@ from tools.cluster.cluster import Cluster
 from tools.cluster.hosts import MIB
 from tools.cluster.shares import keep_neighbours
 from tools.lab.guest import Guest
+from vastskyd.head.legs.bitmap_delays import USUAL_S
 
 ROOT = Path(__file__).resolve().parents[2]
 FEW_SLOTS = 8
@@ -85,3 +86,9 @@ def replayed_journal(guest, device: str) -> bool:
     log = guest.run(f'dmesg | grep -F "EXT4-fs ($(basename $(realpath {device})))"').stdout
     *_, last_mount, _ = log.split(": mounted filesystem")
     return "recovery complete" in last_mount
+
+
+def forget_recent_writes(head: Guest) -> None:
+    """Has md clear its bitmaps, so that a returning leg does not get an earlier test's writes."""
+    delays = "/sys/block/md*/md/bitmap/time_base"
+    head.run(f"echo 0.05 | tee {delays} && sleep 1 && echo {USUAL_S} | tee {delays}")
