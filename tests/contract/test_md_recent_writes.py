@@ -81,18 +81,21 @@ async def test_doubtful_leg_is_neither_read_nor_copied(
     assert await block_of(stack, 0, FAR) == OTHER
 
 
-async def test_leg_that_was_absent_after_a_crash_gets_the_recent_writes(world: World) -> None:
+@pytest.mark.parametrize("moves", [0, 1])
+async def test_leg_that_was_absent_after_a_crash_gets_the_recent_writes(
+    world: World, moves: int
+) -> None:
     stack, md = await start(world, 2, 60), world.kernel.md
     await world.write(stack.array, MIB, BLOCK)
     await asyncio.sleep(PAUSE_S)
     await stack.end_without_stop()
     await spoil(stack, 0, MIB, FAR)
-    await md.merge_bitmaps(UUID, (stack.legs[1],))
-    await stack.assemble(1)
-    await md.make_writable(stack.array)
-    await md.stop(stack.array)
-    await stack.assemble(1)
-    await md.make_writable(stack.array)
+    for move in range(1 + moves):
+        if move:
+            await md.stop(stack.array)
+        await md.merge_bitmaps(UUID, (stack.legs[1],))
+        await stack.assemble(1)
+        await md.make_writable(stack.array)
     await md.add(stack.array, stack.legs[0], fresh=False)
     await stack.whole()
     assert [await block_of(stack, 0, at) for at in (MIB, FAR)] == [BLOCK, OTHER]

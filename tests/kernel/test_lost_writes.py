@@ -81,6 +81,18 @@ def test_doubtful_legs_get_the_last_slots(tmp_path: Path, tables: list[tuple[int
     assert states(a, b, c) == [((2, 1, 0), DIRTY)] * 3
 
 
+@pytest.mark.parametrize(("cleared", "after"), [(9, 9), (10, 11), (11, 11)])
+def test_events_cleared_differs_from_the_event_count(
+    tmp_path: Path, cleared: int, after: int
+) -> None:
+    only = member(tmp_path / "a", 0, (0, 1), events=10)
+    with Path(only).open("r+b") as file:
+        file.seek(BITMAP_AT + 32)
+        file.write(struct.pack("<Q", cleared))
+    lost_writes.merge_bitmaps(UUID, (only,), crashed=True)
+    assert struct.unpack_from("<Q", *content(only), BITMAP_AT + 32) == (after,)
+
+
 def test_absent_and_dropped_legs_keep_their_slots(tmp_path: Path) -> None:
     roles = (FAULTY, 1, 2, 3)
     dropped = member(tmp_path / "a", 0, (0, 1, 2, 3), events=9)

@@ -26,6 +26,7 @@ from vastskyd.model.units import MD_DATA_OFFSET_BYTES, SECTOR_BYTES, align_up
 # struct bitmap_super_s in drivers/md/md-bitmap.h: magic, sectors covered, bytes for each bit.
 _HEADER = struct.Struct("<4s36xQ4xI")
 _HEADER_BYTES = 256
+_EVENTS_CLEARED = slice(32, 40)
 _MAGIC = b"bitm"
 # A write to sysfs is limited to a page.
 _RANGES_AT_ONCE = 200
@@ -72,11 +73,27 @@ def merge_bitmaps(
     if refusing:  # md will drop such a leg, but mdadm assembles nothing if two legs claim a slot
         _make_dirty(blocks, views[refusing[0]].slots)
     bitmaps = [bitmap for _, bitmap in found.values()]
+    events = max(view.events for view in views.values())
     for leg, (_, bitmap) in found.items():
-        if bitmap is not None and (union := _union(bitmap, bitmaps)) != bitmap.dirty:
-            with suppress(DeviceError):  # md drops that leg too
-                direct_io.write(leg, bitmap.offset_bytes, bitmap.with_dirty(union))
+        if bitmap is not None:
+            merged = _with_needed_bits(bitmap.with_dirty(_union(bitmap, bitmaps)), events)
+            if merged != bitmap.content:
+                with suppress(DeviceError):  # md drops that leg too
+                    direct_io.write(leg, bitmap.offset_bytes, merged)
     return tuple(found)
+
+
+def _with_needed_bits(bitmap: bytes, events: int) -> bytes:
+    """Makes md copy the dirty chunks to an absent leg when that returns.
+
+    An array that starts with one leg counts as clean (drivers/md/raid1.c, raid1_run), and md then
+    discards its bits if `events_cleared` equals the event count. It lowers a higher value to that
+    count only afterwards (md-bitmap.c: bitmap_load, bitmap_update_sb).
+    """
+    changed = bytearray(bitmap)
+    if bitmap[_EVENTS_CLEARED] == events.to_bytes(8, "little"):
+        changed[_EVENTS_CLEARED] = (events + 1).to_bytes(8, "little")
+    return bytes(changed)
 
 
 def _view(block: bytes, bitmap: _Bitmap | None) -> resync_sources.LegView:
