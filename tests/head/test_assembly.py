@@ -106,7 +106,7 @@ def test_queued_io_is_failed_before_md_removes_a_leg() -> None:
     waiting = Stack((IN, IN, BEHIND), dead=(1, 2), faulty=(2,)).actions()
     assert not [action for action in waiting if isinstance(action, RemoveMember)]
     alone = Stack((IN, IN, BEHIND), dead=(2,), faulty=(2,)).actions()
-    assert RemoveMember("/dev/md9", device(2)) in alone
+    assert RemoveMember("/dev/md9", device(2), device(0)) in alone
 
 
 @pytest.mark.parametrize("state", [IN, JOIN, BEHIND])
@@ -308,4 +308,4 @@ def test_faulty_leg_does_not_queue_again_before_md_removes_it() -> None:
     assert held.actions() == [StopQueueing(held.observed().legs[extent(1)].name)]
     assert replace(held, released=(1,)).actions() == []
     mended = replace(held, dead=(), released=(1,))
-    assert mended.actions() == [RemoveMember("/dev/md9", device(1))]
+    assert mended.actions() == [RemoveMember("/dev/md9", device(1), device(0))]

@@ -49,7 +49,7 @@ def test_old_leg_stays_while_another_is_unreachable() -> None:
 
 def test_slot_is_removed_with_the_leg() -> None:
     gone = Stack((S, S, S), faulty=(0,), copies=2, places=3)
-    assert RemoveMember("/dev/md9", device(0)) in gone.actions()
+    assert RemoveMember("/dev/md9", device(0), device(1)) in gone.actions()
     assert Stack((S, S), used=(0, 1), copies=2, places=3).actions() == [ResizeArray("/dev/md9", 2)]
     assert Stack((S, S), used=(0, 1), copies=2, places=3, syncing=True).actions() == []
 

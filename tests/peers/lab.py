@@ -21,7 +21,7 @@ from vastskyd.model.api.views import VolumeList
 from vastskyd.model.ids import ClusterId, NodeId
 from vastskyd.model.protocol.certificates import ShownCertificate
 from vastskyd.model.protocol.levels import LEVEL
-from vastskyd.model.protocol.peer_requests import Join, Joined
+from vastskyd.model.protocol.peer_requests import Drained, EndPaths, Join, Joined
 from vastskyd.model.record import Record
 from vastskyd.peers.ca import CertificateAuthority, NodeKey
 from vastskyd.peers.framing import FrameDecoder, encode_frame
@@ -85,6 +85,8 @@ class Node:
         self.seen.append((node, request))
         if self.answer is not None:
             return await self.answer(request)
+        if isinstance(request, EndPaths):
+            return Drained()
         return VolumeList(volumes=()) if isinstance(request, ListVolumes) else Done()
 
     def changed(self, node: NodeId, connected: bool) -> None:

@@ -2,6 +2,7 @@
 
 import asyncio
 
+import msgspec
 import pytest
 
 from tests.peers.lab import BOUND_S, CLUSTER, HOST, M1, S1, S2, Lab, until
@@ -19,7 +20,7 @@ from vastskyd.model.errors import (
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.protocol import previous_release
 from vastskyd.model.protocol.levels import OLDEST
-from vastskyd.model.protocol.peer_requests import EndPaths, Ping
+from vastskyd.model.protocol.peer_requests import Drained, EndPaths, Ping
 from vastskyd.model.record import Record
 from vastskyd.peers import hello
 from vastskyd.peers.limits import WireLimits
@@ -31,7 +32,7 @@ async def test_single_call_does_not_affect_the_session(lab: Lab) -> None:
     manager, storage = await lab.pair()
     for asking, asked, node in ((storage, manager, M1), (manager, storage, S1)):
         answer = await asking.hub.reach(node, (HOST,), asked.hub.port, ASKED, BOUND_S)
-        assert answer == (Done(), HOST)
+        assert answer == (Drained(), HOST)
     await until(lambda: not manager.hub._calls and not storage.hub._calls)
     assert manager.changes == [(S1, True)]
     assert await storage.hub.call(M1, Ping(), BOUND_S) == Done()
@@ -40,7 +41,7 @@ async def test_single_call_does_not_affect_the_session(lab: Lab) -> None:
 async def test_call_without_a_session_uses_the_responding_address(lab: Lab) -> None:
     head, storage = await lab.node(S2), await lab.node(S1)
     answer = await head.hub.reach(S1, ("127.0.0.9", HOST), storage.hub.port, ASKED, BOUND_S)
-    assert answer == (Done(), HOST)
+    assert answer == (Drained(), HOST)
     assert storage.seen == [(S2, ASKED)]
     assert head.changes == storage.changes == []
 
@@ -51,7 +52,7 @@ async def test_only_simultaneous_calls_share_a_connection(lab: Lab) -> None:
 
     async def held(_: Record) -> Record:
         await released.wait()
-        return Done()
+        return Drained()
 
     def call() -> asyncio.Task:
         return asyncio.create_task(head.hub.reach(S1, (HOST,), storage.hub.port, ASKED, BOUND_S))
@@ -65,7 +66,7 @@ async def test_only_simultaneous_calls_share_a_connection(lab: Lab) -> None:
     assert len(storage.hub._calls) == 2
     calls.pop(0).cancel()
     released.set()
-    assert await asyncio.gather(*calls) == [(Done(), HOST)] * 4
+    assert await asyncio.gather(*calls) == [(Drained(), HOST)] * 4
     await until(lambda: not storage.hub._calls)
 
 
@@ -76,8 +77,14 @@ async def test_call_outlives_the_one_that_began_to_dial(lab: Lab) -> None:
         return_exceptions=True,
     )
     assert isinstance(impatient, UnreachableError)
-    assert patient == (Done(), HOST)
+    assert patient == (Drained(), HOST)
     await until(lambda: not storage.hub._calls)
+
+
+def test_answer_to_a_drain_is_compatible_with_a_plain_one() -> None:
+    encode, decode = msgspec.msgpack.encode, msgspec.msgpack.decode
+    assert decode(encode(Done()), type=Drained) == Drained()
+    assert decode(encode(Drained(start_id="a" * 16)), type=Done) == Done()
 
 
 async def test_errors_keep_their_meaning(lab: Lab) -> None:

@@ -178,7 +178,7 @@ MUTANTS = (
         "cache-clean-leg-believed",
         "a leg that md marked as clean prevents the resync of the others",
         _BITMAPS,
-        ("direct_io.write(leg, superblock.OFFSET_BYTES, dirty)", "pass"),
+        ("roles=roles, resync_from=0", "roles=roles"),
         _ON_FILES,
     ),
     mutant(
