@@ -546,7 +546,8 @@ def test_a_manager_of_the_release_reads_todays_records(
     dropped = lost([written, written], released_program(version, program, cluster_backup(state)))
     # The next leader of this release stores a node's level again when the node connects.
     # Without the time of a restored backup, an adoption is as unchecked as in that release.
-    harmless = r"\.(nodes\.\w+\.level|volumes\.\w+\.restored_s)$"
+    # Without the times of the boots, a resync chooses its source as in that release.
+    harmless = r"\.(nodes\.\w+\.(level|boot_id|booted_s)|volumes\.\w+\.restored_s)$"
     assert [each for each in dropped if not re.search(harmless, each)] == []
 
 

@@ -7,7 +7,7 @@ from vastskyd.head.legs.restarts import Restarts
 from vastskyd.head.planning.actions import Connect
 from vastskyd.model.cluster.records import Encryption, LegState
 from vastskyd.model.state.desired_state import HeadDesiredState
-from vastskyd.simulator.world import FakeLegStartMemory
+from vastskyd.simulator.head_memory import FakeLegStartMemory
 
 TWO = (LegState.IN_SYNC,) * 2
 

@@ -8,7 +8,7 @@ import pytest
 
 import vastskyd
 from vastskyd.model.state.desired_state import HeadDesiredState
-from vastskyd.node.desired_state_file import DesiredStateFile
+from vastskyd.node.head_memory import DesiredStateFile
 
 FIRST, SECOND = (HeadDesiredState(sync_rate_min_kib_s=rate) for rate in (1, 2))
 

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from vastskyd.model.ids import ExtentId
-from vastskyd.node.leg_start_files import LegStartFiles
+from vastskyd.node.head_memory import LegStartFiles
 from vastskyd.ports.host import LegStart
 
 ONE, TWO = ExtentId("1" * 16), ExtentId("2" * 16)

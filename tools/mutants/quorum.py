@@ -190,7 +190,7 @@ MUTANTS = (
     mutant(
         "quorum-outdated-state-remembered",
         "a restarted head drops legs by an in-sync set that a later daemon has replaced",
-        "vastskyd/node/desired_state_file.py",
+        "vastskyd/node/head_memory.py",
         ("state if installed_ns == self._installed_ns else None", "state"),
         "tests/node/test_desired_state_file.py::test_state_of_another_installation_is_ignored",
     ),

@@ -40,13 +40,12 @@ from vastskyd.node import bootstrap
 from vastskyd.node.certificate_renewal import Certificates
 from vastskyd.node.cluster_node import ClusterNode, Ports
 from vastskyd.node.credentials import Credentials
-from vastskyd.node.desired_state_file import DesiredStateFile
 from vastskyd.node.export_certificates import ServerCertificates
+from vastskyd.node.head_memory import DesiredStateFile, LegStartFiles
 from vastskyd.node.joining import from_disks, rejoin
 from vastskyd.node.joining.first_boot import join_with_credential
 from vastskyd.node.joining.foreign_volumes import refuse_foreign_volumes
 from vastskyd.node.kernel import HostKernel
-from vastskyd.node.leg_start_files import LegStartFiles
 from vastskyd.node.manager_client import across_restarts, with_key
 from vastskyd.node.manager_storage import ManagerStorage, delete_unneeded_secrets
 from vastskyd.node.managers import Managers, connection_delay_s

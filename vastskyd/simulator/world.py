@@ -16,14 +16,13 @@ from typing import Any, Protocol, cast
 from vastskyd.model.cluster.manager_records import Access
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import DamagedError, DeviceError, NoSpaceError, NotFoundError
-from vastskyd.model.ids import ExtentId, NodeId
-from vastskyd.model.state.desired_state import HeadDesiredState
+from vastskyd.model.ids import NodeId
 from vastskyd.model.state.route_faults import Finding, Symptom
-from vastskyd.ports.host import LegStart
 from vastskyd.ports.store import DatabaseFile, Store
 from vastskyd.ports.volume_target import WITHDRAWAL_S
 from vastskyd.simulator.backup_targets import FakeBackupRunner, FakeTarget
 from vastskyd.simulator.faults import DaemonCrash, Door, FaultPlan, NoFaults
+from vastskyd.simulator.head_memory import FakeDesiredStateMemory, FakeLegStartMemory
 from vastskyd.simulator.kernel.contents import Contents
 from vastskyd.simulator.kernel.disk_port import FakeDisks
 from vastskyd.simulator.kernel.disks import FAST_ZERO_BYTES_S, FakeMedia
@@ -63,31 +62,6 @@ class Hardware:
 
 PLAIN_HARDWARE = Hardware()
 _SHUFFLED_NETWORKS = ("192.168.1", "10.9.0", "10.10.0", "172.16.0")
-
-
-@dataclass
-class FakeDesiredStateMemory:
-    state: HeadDesiredState | None = None
-
-    def read(self) -> HeadDesiredState | None:
-        return self.state
-
-    def write(self, state: HeadDesiredState) -> None:
-        self.state = state
-
-
-class FakeLegStartMemory:
-    def __init__(self) -> None:
-        self._starts: dict[ExtentId, LegStart] = {}
-
-    def read(self) -> dict[ExtentId, LegStart]:
-        return dict(self._starts)
-
-    def write(self, extent: ExtentId, start: LegStart | None) -> None:
-        if start is None:
-            del self._starts[extent]
-        else:
-            self._starts[extent] = start
 
 
 @dataclass(frozen=True)

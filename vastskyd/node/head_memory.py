@@ -1,5 +1,5 @@
-"""Stores a head's desired state in a file that does not survive a reboot. Implements
-ports.host.DesiredStateMemory."""
+"""Stores what a head must remember after a restart of vastskyd, in files that do not survive a
+reboot. Implements DesiredStateMemory and LegStartMemory of ports/host.py."""
 
 from contextlib import suppress
 from pathlib import Path
@@ -7,7 +7,9 @@ from pathlib import Path
 import msgspec
 
 import vastskyd
+from vastskyd.model.ids import ExtentId
 from vastskyd.model.state.desired_state import HeadDesiredState
+from vastskyd.ports.host import LegStart
 
 
 class DesiredStateFile:
@@ -32,3 +34,27 @@ class DesiredStateFile:
         with suppress(OSError):
             self._path.touch(0o600)
             self._path.write_bytes(msgspec.msgpack.encode((self._installed_ns, state)))
+
+
+class LegStartFiles:
+    """Has a file for each leg. Unlike the desired state, these stay valid after an upgrade."""
+
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+
+    def read(self) -> dict[ExtentId, LegStart]:
+        found = {}
+        for path in self._directory.glob("*"):
+            with suppress(OSError, msgspec.DecodeError):
+                found[ExtentId(path.name)] = msgspec.json.decode(path.read_bytes(), type=LegStart)
+        return found
+
+    def write(self, extent: ExtentId, start: LegStart | None) -> None:
+        """A full file system must not keep a leg from being connected."""
+        path = self._directory / extent
+        with suppress(OSError):
+            if start is None:
+                path.unlink()
+            else:
+                self._directory.mkdir(0o700, exist_ok=True)
+                path.write_bytes(msgspec.json.encode(start))
