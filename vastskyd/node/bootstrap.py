@@ -17,6 +17,7 @@ import msgspec
 from vastskyd.config.settings import Config
 from vastskyd.manager.issuer import Issuer
 from vastskyd.manager.state.cluster_state import Transaction, load
+from vastskyd.model.api import views
 from vastskyd.model.api.requests import InitCluster, JoinCluster
 from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.cluster.identity import Identity, leave_command
@@ -486,3 +487,15 @@ def stored_key(config: Config, credentials: Credentials) -> NodeKey:
 
 def _roles(roles: tuple[Role, ...]) -> tuple[Role, ...]:
     return tuple(role for role in Role if role in roles)
+
+
+def initialised(identity: Identity, problems: tuple[str, ...], *more: str) -> views.Initialised:
+    return views.Initialised(
+        cluster=identity.cluster,
+        cluster_name=identity.cluster_name,
+        node=identity.node,
+        roles=identity.roles,
+        addresses=identity.addresses,
+        problems=problems,
+        warnings=more,
+    )

@@ -407,7 +407,7 @@ class Host:
         missing = missing_for(identity, request.transport, encryption)
         if not request.dry_run:
             missing = await self._wait_until_usable(missing)
-        return _initialised(identity, missing, *from_disks.disk_warnings(found, identity))
+        return bootstrap.initialised(identity, missing, *from_disks.disk_warnings(found, identity))
 
     async def _init(
         self, request: requests.InitCluster, found: from_disks.FoundCluster | None = None
@@ -447,7 +447,7 @@ class Host:
         if not request.dry_run:
             missing = await self._wait_until_usable(missing)
         warnings += from_disks.disk_warnings(await self._on_disks.find(), identity)
-        return _initialised(identity, missing, *warnings)
+        return bootstrap.initialised(identity, missing, *warnings)
 
     async def _wait_until_usable(self, missing: tuple[str, ...]) -> tuple[str, ...]:
         """Waits until the manager knows this node's disks and problems, as a script's next command
@@ -588,15 +588,3 @@ class Host:
             problems=self._problems(),
             standby_manager="" if identity is None else identity.standby_manager,
         )
-
-
-def _initialised(identity: Identity, problems: tuple[str, ...], *more: str) -> views.Initialised:
-    return views.Initialised(
-        cluster=identity.cluster,
-        cluster_name=identity.cluster_name,
-        node=identity.node,
-        roles=identity.roles,
-        addresses=identity.addresses,
-        problems=problems,
-        warnings=more,
-    )
