@@ -62,6 +62,7 @@ _REAL_ONLY = [
     "test_served_volumes.py",
     "test_slow_disk.py",
     "test_udev.py",
+    "test_wrecks.py",
     "test_write_cache.py",
 ]
 collect_ignore = [] if _IN_GUEST else _REAL_ONLY

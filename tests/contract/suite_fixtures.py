@@ -10,7 +10,8 @@ SUITES = {
     ),
     "parity": ("contract/test_md_parity.py", "contract/test_md_windows.py"),
     "dm": (
-        "contract/test_dm.py contract/test_dm_taken.py contract/test_links.py",
+        "contract/test_dm.py contract/test_dm_taken.py contract/test_links.py"
+        " contract/test_wrecks.py",
         "contract/test_mirror.py contract/test_copying.py contract/test_alignment.py",
     ),
     "thin": (

@@ -355,6 +355,8 @@ async def test_abandoned_device_frees_its_name(world: World) -> None:
         assert holder.startswith("opened by ")
         with pytest.raises(OSError):
             await world.write(wreck.device, 0, BLOCK)
+        with pytest.raises(OSError):
+            await world.flush(wreck.device)
         again = VolumeDeviceName(VOLUME, 2).dm_uuid()
         new = await dm.ensure_linear(name, again, (LinearTarget(second, 0, SIZE),), public=True)
         await world.write(new, 0, BLOCK)

@@ -381,8 +381,8 @@ class SplitName(msgspec.Struct, frozen=True):
 
 
 MASK_PARTS = ("top", "reads", "writes")
-# The memory file behind a mask's loop device.
-MASK_FILE = "vastsky-mask"
+# The memory files behind the loop devices of a mask and of a wreck.
+MASK_FILE, WRECK_FILE = "vastsky-mask", "vastsky-wreck"
 
 
 class MaskName(msgspec.Struct, frozen=True):

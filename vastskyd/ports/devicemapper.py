@@ -233,7 +233,8 @@ class DeviceMapper(Protocol):
         leg or mirror. If the kernel does not ensure that, later tables get alignment filters."""
 
     async def replace_with_error(self, name: str) -> None:
-        """Fails all future I/O of the device. Used for an open device that must be removed."""
+        """Fails all future reads and writes of the device. Used for an open device that must be
+        removed. Its flushes may succeed: Linux replaces a multipath table only with dm-error."""
 
     async def flush(self, name: str) -> bool:
         """Waits for the device's I/O in flight, and then flushes it. Returns False if the flush
@@ -252,9 +253,9 @@ class DeviceMapper(Protocol):
         """Renames a volume's device online, and waits until the new name can be opened."""
 
     async def abandon(self, name: str) -> None:
-        """Abandons a device that is still open. All its I/O fails from now on, its name is freed,
-        and its file systems are unmounted. A device named by device_names.stale_device_name
-        remains, and can be removed after its last user exits."""
+        """Abandons a device that is still open. All its I/O fails from now on, including
+        flushes. Its name is freed, and its file systems are unmounted. A device named by
+        device_names.stale_device_name remains, and can be removed after its last user exits."""
 
     async def written_bytes(self, device: str) -> int:
         """Returns how much was written to /dev/dm-N since it was created."""

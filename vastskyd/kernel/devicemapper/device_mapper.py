@@ -25,6 +25,7 @@ from vastskyd.kernel.devicemapper import (
     masks,
     mirrors,
     tables,
+    wrecks,
 )
 from vastskyd.kernel.devicemapper.ioctl import Command, Flag
 from vastskyd.model.device_names import (
@@ -363,7 +364,7 @@ def _abandon(name: str) -> tuple[str, ...]:
     wreck = name_when_abandoned(answer.uuid)
     if wreck is None:
         raise ConflictError(f"the device {name} is not a vastsky volume")
-    _swap_for_error(name)
+    wrecks.fail(name)
     ioctl.call(Command.DEV_RENAME, name, udev=ioctl.INTERNAL, new_name=wreck)
     return device_users.mounted_at(f"dm-{answer.minor}")
 
@@ -443,7 +444,7 @@ def _device(name: str, minor: int, answer: ioctl.Answer | None = None) -> DmDevi
         device=f"/dev/{kernel_name}",
         size_bytes=sysfs.size_bytes(directory),
         open_count=open_count,
-        slaves=alignment.slaves(kernel_name),
+        slaves=wrecks.without_loops(alignment.slaves(kernel_name)),
         suspended=suspended,
         named=not links.has(name) or links.is_made(name, f"/dev/{kernel_name}"),
         misses_flushes=is_below_use and active_table.misses_flushes(kernel_name),

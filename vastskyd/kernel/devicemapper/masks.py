@@ -7,23 +7,14 @@ EIO, so it is held until the mask is gone: a mask never hides newer data.
 These functions run in the threads of the call worker.
 """
 
-import fcntl
-import os
-import struct
-from collections.abc import Iterator
-from contextlib import contextmanager
-
-from vastskyd.kernel import direct_io, sysfs
-from vastskyd.kernel.devicemapper import active_table, ioctl, tables
+from vastskyd.kernel import sysfs
+from vastskyd.kernel.devicemapper import active_table, ioctl, memory_loops, tables
 from vastskyd.kernel.devicemapper.ioctl import Target
 from vastskyd.model.device_names import MASK_FILE, MaskName
 from vastskyd.model.ranges import Range, free_ranges, merged
 from vastskyd.model.units import MIB, SECTOR_BYTES
 
 _ROW_MAX_BYTES = 4 * MIB
-# include/uapi/linux/loop.h; of struct loop_config, `fd` and `info.lo_flags`
-_LOOP_CTL_GET_FREE, _LOOP_CONFIGURE, _AUTOCLEAR = 0x4C82, 0x4C0A, 4
-_LOOP_CONFIG = struct.Struct("=I56xI240x")
 
 
 def ensure(name: MaskName, path: str, ranges: tuple[Range, ...], size_bytes: int) -> str:
@@ -31,7 +22,7 @@ def ensure(name: MaskName, path: str, ranges: tuple[Range, ...], size_bytes: int
         return active_table.ensure(name.dm_name(which), name.dm_uuid(which), rows, ioctl.INTERNAL)
 
     # No sector has a valid checksum. dm-zero will not do below it: it fails read-ahead with EIO.
-    with _zeros(2 * _ROW_MAX_BYTES) as loop:
+    with memory_loops.zeros(MASK_FILE, 2 * _ROW_MAX_BYTES) as loop:
         checked = f"{loop} 0 4 D 1 internal_hash:crc32c"
         reads = part("reads", (Target(0, tables.sectors(_ROW_MAX_BYTES), "integrity", checked),))
     writes = part("writes", tables.error(_ROW_MAX_BYTES))
@@ -63,14 +54,3 @@ def masked_ranges(name: MaskName) -> tuple[Range, ...]:
         for row in rows
         if row.kind == "delay"
     )
-
-
-@contextmanager
-def _zeros(size_bytes: int) -> Iterator[str]:
-    """Yields the number of a loop device in memory, which disappears with its last user."""
-    with direct_io.opened("/dev/loop-control", os.O_RDWR) as control:
-        device = f"/dev/loop{fcntl.ioctl(control, _LOOP_CTL_GET_FREE)}"
-    with open(os.memfd_create(MASK_FILE), "wb") as file, direct_io.opened(device, os.O_RDWR) as fd:
-        file.truncate(size_bytes)
-        fcntl.ioctl(fd, _LOOP_CONFIGURE, _LOOP_CONFIG.pack(file.fileno(), _AUTOCLEAR))
-        yield sysfs.device_number(device)
