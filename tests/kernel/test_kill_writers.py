@@ -21,7 +21,7 @@ from tests.waiting import HANG_LIMIT_S, block_until
 from vastskyd.kernel import kill_writers
 from vastskyd.kernel.devicemapper.device_mapper import LinuxDeviceMapper
 from vastskyd.kernel.file_location import locate
-from vastskyd.kernel.stacks import processes, servers
+from vastskyd.kernel.stacks import processes, rings, servers
 from vastskyd.kernel.stacks.probes import probe
 from vastskyd.kernel.stacks.stack import Stack
 from vastskyd.model.errors import DeviceError, UnstoppableError
@@ -29,10 +29,14 @@ from vastskyd.model.units import MIB
 from vastskyd.ports.devicemapper import AtRisk
 
 FENCE = """
-import sys
+import os, sys
+from vastskyd.kernel import stacks
 from vastskyd.kernel.kill_writers import end_writers
 from vastskyd.model.errors import UnstoppableError
 from vastskyd.ports.devicemapper import AtRisk
+if change := sys.argv[3]:
+    stacks.probes._POLLS_MAX = stacks.rings._POLLS_MAX = 20
+    exec(change)
 try:
     print("killed", len(end_writers(sys.argv[1], AtRisk[sys.argv[2]])))
 except UnstoppableError as error:
@@ -55,9 +59,22 @@ def serve():
 def in_thread(first):
     threading.Thread(target=lambda: (first(), serve())).start()
 
-def register(descriptor):
-    ring = libc.syscall(425, 1, ctypes.create_string_buffer(120))  # io_uring_setup
+def new_ring(entries=1):
+    parameters = ctypes.create_string_buffer(120)
+    ring = libc.syscall(425, entries, parameters)  # io_uring_setup
+    return ring, parameters
+
+def register(descriptor, ring=None):
+    ring = ring or new_ring()[0]
     assert libc.syscall(427, ring, 2, struct.pack("i", descriptor), 1) == 0  # register files
+
+def keep_busy(ring, parameters):
+    (tail_at,), (head_at,) = (struct.unpack_from("I", parameters, at) for at in (44, 80))
+    queues, count = mmap.mmap(ring, 4096), 0
+    while True:  # a blank entry is a request that does nothing
+        struct.pack_into("I", queues, head_at, count)
+        struct.pack_into("I", queues, tail_at, count := (count + 4096) % 2**32)
+        libc.syscall(426, ring, 4096, 0, 0, 0, 0)  # io_uring_enter
 """
 WRITE = "fd = os.open(path, os.O_WRONLY); serve()"
 READ = "fd = os.open(path, os.O_RDONLY); serve()"
@@ -66,6 +83,20 @@ MAP = "kept = mmap.mmap(os.open(path, os.O_RDWR), 4096); os.closerange(3, 256); 
 OWN_TABLE = "in_thread(lambda: (libc.unshare(0x400), os.open(path, os.O_WRONLY)))"
 LEADER_EXITS = "os.open(path, os.O_WRONLY); in_thread(list); libc.pthread_exit(None)"
 REGISTER = "register(fd := os.open(path, os.O_WRONLY)); os.close(fd); serve()"
+BUSY_RING = (
+    "ring = new_ring(4096); register(fd := os.open(path, os.O_WRONLY), ring[0]); os.close(fd);"
+    " threading.Thread(target=keep_busy, args=ring, daemon=True).start(); serve()"
+)
+MAPPED_RING = (
+    "ring = new_ring()[0]; register(fd := os.open(path, os.O_WRONLY), ring);"
+    " kept = mmap.mmap(ring, 4096); os.closerange(3, 256); serve()"
+)
+LONG_PATH = """
+os.chdir(os.path.dirname(path))
+for _ in range(20):
+    os.mkdir("d" * 250); os.chdir("d" * 250)
+os.open("file", os.O_WRONLY | os.O_CREAT); os.chdir("/"); serve()
+"""
 IN_TRANSIT = (
     "pair = socket.socketpair(); fd = os.open(path, os.O_RDWR | os.O_EXCL);"
     " socket.send_fds(pair[0], [b'x'], [fd]); os.close(fd); serve()"
@@ -98,10 +129,10 @@ class Site:
         assert process.stdout.readline() == "ready\n"
         return process
 
-    def fence(self, at_risk="FLUSHES"):
+    def fence(self, at_risk="FLUSHES", change=""):
         """The process cannot exit while it waits for a file system's shutdown."""
         with nobody_looks_for_one():
-            words = (sys.executable, "-u", "-c", FENCE, Path(self.device).name, at_risk)
+            words = (sys.executable, "-u", "-c", FENCE, Path(self.device).name, at_risk, change)
             return self.space.start(*words).stdout.readline().strip()
 
 
@@ -135,6 +166,7 @@ WAYS = {
     "file": (EXT4, WRITE, VOLUME, ""),
     "mapped file": (EXT4, MAP, VOLUME, ""),
     "deleted file": (EXT4, WRITE, VOLUME, "rm volume/file"),
+    "file with a long path": (EXT4, LONG_PATH, VOLUME, ""),
     "thread with its own descriptors": (EXT4, OWN_TABLE, VOLUME, ""),
     "thread of an exited leader": (EXT4, LEADER_EXITS, VOLUME, ""),
     "bind mount": (f"{EXT4}; mount --bind volume/upper top", WRITE, TOP, ""),
@@ -348,6 +380,7 @@ def test_an_unmount_in_progress_is_no_unknown_user(tmp_path, set_up):
 DOUBTS = {
     "descriptor in a socket": ("true", IN_TRANSIT, "$D", "", "an unknown user of /dev/loop"),
     "file in an io_uring": (EXT4, REGISTER, VOLUME, "umount --lazy volume", "with io_uring"),
+    "io_uring without a descriptor": (EXT4, MAPPED_RING, VOLUME, "", processes.LOCKED),
     "namesake of the upper directory": (
         f"mkdir volume/upper; {EXT4}; {ABOVE}", WRITE, TOP, "umount -l volume", f"writes to {TOP}"
     ),
@@ -378,6 +411,75 @@ def test_a_doubt_is_reported_until_its_program_has_ended(site, way):
     assert ask(writer) == "alive"
     ask(writer, "os._exit(0)")
     block_until(lambda: site.fence() == "killed 0", "the doubt is gone")
+
+
+FIND = """
+from vastskyd.kernel.stacks import processes
+from vastskyd.kernel.stacks.stack import Stack
+def find():
+    users = processes.users(Stack([os.path.basename(path)]))
+    return sum(bool(each.writes or each.doubt) for each in users)
+serve()
+"""
+
+
+def searcher(site):
+    process = site.space.start(sys.executable, "-c", PROGRAM + FIND, site.device)
+    assert process.stdout.readline() == "ready\n"
+    return process
+
+
+def test_a_busy_ring_is_never_overlooked(site):
+    site.sh(EXT4)
+    site.start(BUSY_RING, VOLUME)
+    assert ask(searcher(site), "{find() for _ in range(10)}") == "{1}"
+
+
+def test_a_busy_ring_of_another_file_system_blocks_nothing_for_long(site):
+    site.sh(f"{EXT4}; touch other/file")
+    bystander = site.start(BUSY_RING, "/mnt/other/file")
+    block_until(lambda: site.fence() == "killed 0", "the ring has answered")
+    assert ask(bystander) == "alive"
+
+
+@pytest.mark.parametrize(
+    ("version", "text", "files"),
+    [
+        ((7, 2), "pos:\t0\nino:\t9", None),
+        ((7, 2), "UserFiles:\t8\nUserBufs:\t0", ()),
+        ((6, 12), "UserFiles:\t8\nUserBufs:\t0", None),
+        ((6, 12), "UserFiles:\t0\nUserBufs:\t0", ()),
+        ((6, 12), "UserFiles:\t2\n    0: log\n    1: <none>\nUserBufs:\t0", ("log", "<none>")),
+    ],
+)
+def test_a_locked_ring_is_not_taken_for_an_empty_one(monkeypatch, version, text, files):
+    monkeypatch.setattr(rings.modules, "kernel_version", lambda: version)
+    ring = rings.parse(text)
+    assert (ring and ring.files) == files
+
+
+HANG = "import threading; hang = lambda *_: threading.Event().wait(); "
+# What gives no answer during the search, and the words of the refusal.
+SILENCES = {
+    "ring": ("stacks.rings.parse = lambda _: None", processes.LOCKED),
+    "descriptors": (
+        "stacks.processes._targets = lambda _: os.listdir('/dev/null')", "does not show its files"
+    ),
+    "loop device": (f"{HANG}stacks.stack._ask_loop = stacks.stack.locate = hang", "not answer"),
+    "overlay": (f"{HANG}stacks.stack.capacity = hang", "whose storage is unknown"),
+}  # fmt: skip
+
+
+@pytest.mark.parametrize("silent", SILENCES)
+def test_a_missing_answer_is_a_doubt_until_it_arrives(site, silent):
+    change, words = SILENCES[silent]
+    site.sh(f"""{EXT4}; mkdir other/upper other/work; {OVERLAY.format("/mnt/other", "top")}
+        touch top/file""")
+    bystander = site.start(f"new_ring(); {WRITE}", TOP)
+    site.sh("umount --lazy top")
+    assert words in site.fence(change=change)
+    assert site.fence() == "killed 0"
+    assert ask(bystander) == "alive"
 
 
 @pytest.mark.long

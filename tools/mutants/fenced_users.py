@@ -104,7 +104,7 @@ MUTANTS = (
         "late-stall",
         "a process that stalls between two searches is ignored",
         _WRITERS,
-        ("e.doubt == processes.STALLED", "False"),
+        ("e.doubt in processes.UNANSWERED", "False"),
         _KERNEL + "a_process_that_stalls_after_the_first_search_keeps_the_writes_blocked",
     ),
     _fence(
@@ -125,7 +125,7 @@ MUTANTS = (
         "waiting-programs",
         "a program that waits for a change of a directory is spared",
         _WRITERS,
-        (" or processes.waits_for_io(user.pid)", ""),
+        (" or waits_for_io(user.pid)", ""),
         _KERNEL + "a_program_that_waits_for_a_directory_is_killed",
     ),
     _fence(

@@ -4,7 +4,6 @@ import ctypes
 import os
 import stat
 import struct
-from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
@@ -60,13 +59,14 @@ def created_s(path: Path) -> int:
     return int(seconds) if mask & _STATX_BTIME else 0
 
 
-def capacity(path: Path | str) -> int | None:
-    """Returns the size of a file's file system in bytes. Returns None if the file is gone, or if
-    that file system only keeps data in memory."""
+def capacity(path: Path | str) -> int:
+    """Returns the size of a file's file system in bytes. Returns 0 if the file is gone, or if that
+    file system only keeps data in memory. Raises OSError if it fails."""
     status = ctypes.create_string_buffer(_STATFS_BYTES)
-    if _LIBC.statfs(os.fsencode(path), status) or _KIND.unpack_from(status)[0] in _IN_MEMORY:
-        return None
-    with suppress(OSError):
+    if not _LIBC.statfs(os.fsencode(path), status) and _KIND.unpack_from(status)[0] in _IN_MEMORY:
+        return 0
+    try:
         found = os.statvfs(path)
-        return found.f_blocks * found.f_frsize or None
-    return None
+    except FileNotFoundError:
+        return 0
+    return found.f_blocks * found.f_frsize

@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 from vastskyd.kernel import sysfs
 from vastskyd.kernel.stacks import file_systems, opens, processes
+from vastskyd.kernel.stacks.probes import waits_for_io
 from vastskyd.kernel.stacks.processes import User
 from vastskyd.kernel.stacks.servers import servers
 from vastskyd.kernel.stacks.stack import BLOCK, PROC, Stack
@@ -34,7 +35,7 @@ class _Findings(NamedTuple):
     doubts: list[str]
     unexplained: list[opens.Unexplained]
     is_only_stalled: bool
-    """Whether there are doubts, but only because some processes' mappings cannot be read."""
+    """Whether there are doubts, but only because some processes do not answer."""
 
 
 def end_writers(kernel_name: str, at_risk: AtRisk = AtRisk.NOTHING) -> tuple[str, ...]:
@@ -70,7 +71,7 @@ def _end_writers(kernel_name: str, at_risk: AtRisk) -> tuple[str, ...]:
     # A server may have accepted a request before the file systems were shut down, and a process
     # may have stalled since it was examined.
     late = [each.name for each in servers(stack.refreshed()) if each.name]
-    _refuse(kernel_name, late + _doubts([e for e in users if e.doubt == processes.STALLED]))
+    _refuse(kernel_name, late + _doubts([e for e in users if e.doubt in processes.UNANSWERED]))
     return _names(killed)
 
 
@@ -105,9 +106,9 @@ def _search(name: str) -> _Findings:
     users, serving = processes.users(stack), servers(stack)
     counts = {each: max(count, before[each]) for each, count in opens.opens_of(stack).items()}
     doubts = [each.name for each in serving if each.name] + opens.foreign_holders(stack)
-    doubts += _doubts(users)
+    doubts += _doubts(users) + _silent_loops(stack)
     unexplained = list(opens.unexplained(stack, counts, users, serving))
-    is_only_stalled = not unexplained and all(e.endswith(processes.STALLED) for e in doubts)
+    is_only_stalled = not unexplained and all(e.endswith(processes.UNANSWERED) for e in doubts)
     return _Findings(stack, users, doubts, unexplained, bool(doubts) and is_only_stalled)
 
 
@@ -116,12 +117,17 @@ def _doubts(users: list[User]) -> list[str]:
     return [f"{e}, which {e.doubt}" for e in doubtful if not processes.is_dying(e.pid)]
 
 
+def _silent_loops(stack: Stack) -> list[str]:
+    names = stack.silent_loops if stack.file_systems else []
+    return [f"the device /dev/{name}, whose file does not answer" for name in names]
+
+
 def _is_writer(user: User) -> bool:
     return user.writes
 
 
 def _is_stalled_writer(user: User) -> bool:
-    return user.writes and processes.is_stalled(user.pid)
+    return user.writes and (user.doubt == processes.LOCKED or processes.is_stalled(user.pid))
 
 
 def _may_see_result(user: User) -> bool:
@@ -130,7 +136,7 @@ def _may_see_result(user: User) -> bool:
         return True
     if not user.uses or _is_needed(user):
         return False
-    return user.has_files or processes.waits_for_io(user.pid)
+    return user.has_files or waits_for_io(user.pid)
 
 
 def _is_needed(user: User) -> bool:

@@ -12,8 +12,8 @@ from typing import NamedTuple
 from vastskyd.kernel import device_users, sysfs
 from vastskyd.kernel.devicemapper import ioctl
 from vastskyd.kernel.mounts import btrfs_number, is_claimed, unescape
-from vastskyd.kernel.stacks.probes import state_of
-from vastskyd.kernel.stacks.processes import User, count_opens, threads
+from vastskyd.kernel.stacks.probes import state_of, threads
+from vastskyd.kernel.stacks.processes import User, count_opens
 from vastskyd.kernel.stacks.servers import Server
 from vastskyd.kernel.stacks.stack import (
     BLOCK,

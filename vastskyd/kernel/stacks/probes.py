@@ -19,7 +19,7 @@ _waiting: dict[str, threading.Thread] = {}
 def probe[T](key: str, act: Callable[[], T]) -> T | None:
     """Runs `act` in a thread of its own, which is abandoned if it waits. Returns None in that case,
     and after an OSError."""
-    if (earlier := _waiting.get(key)) and earlier.is_alive():
+    if is_waiting(key):
         return None
     results: list[T] = []
 
@@ -36,17 +36,31 @@ def probe[T](key: str, act: Callable[[], T]) -> T | None:
     return results[0] if results else None
 
 
+def is_waiting(key: str) -> bool:
+    """Returns whether a probe has been abandoned, and still waits."""
+    return (thread := _waiting.get(key)) is not None and thread.is_alive()
+
+
 def _returns(thread: threading.Thread) -> bool:
     waits = 0
     for _ in range(_POLLS_MAX):
         thread.join(_POLL_S)
         if not thread.is_alive():
             return True
-        is_waiting = state_of(Path(f"/proc/self/task/{thread.native_id}")) == "D"
-        waits = waits + 1 if is_waiting else 0
+        is_blocked = state_of(Path(f"/proc/self/task/{thread.native_id}")) == "D"
+        waits = waits + 1 if is_blocked else 0
         if waits == _UNINTERRUPTIBLE_POLLS:
             break
     return False
+
+
+def threads(pid: int) -> list[Path]:
+    tasks = Path(f"/proc/{pid}/task")
+    return [tasks / name for name in sorted(sysfs.names(tasks), key=int)]
+
+
+def waits_for_io(pid: int) -> bool:
+    return "D" in map(state_of, threads(pid))
 
 
 def thread_status(thread: Path) -> list[str]:

@@ -1,6 +1,7 @@
 """Finds the processes that use a stack, and how they use it."""
 
 import ctypes
+import errno
 import os
 import platform
 import re
@@ -11,8 +12,8 @@ from typing import NamedTuple
 
 from vastskyd.kernel import sysfs
 from vastskyd.kernel.file_location import FileLocation, locate
-from vastskyd.kernel.mounts import unescape
-from vastskyd.kernel.stacks.probes import probe, state_of, thread_status
+from vastskyd.kernel.stacks import rings
+from vastskyd.kernel.stacks.probes import probe, thread_status, threads, waits_for_io
 from vastskyd.kernel.stacks.stack import INIT, PROC, Stack, process_ids, resolve
 
 # The C library has no wrapper for kcmp(2).
@@ -20,13 +21,14 @@ _KCMP = {"x86_64": 312, "aarch64": 272, "riscv64": 272, "ppc64le": 354, "s390x":
 _KCMP_FILE, _KCMP_FILES = 0, 2
 _LIBC = ctypes.CDLL(None)
 
-_RING = "anon_inode:[io_uring]"
-_REGISTERED = re.compile(r"^UserFiles:\s*(\d+)\n((?: *\d+: .*\n)*)", re.MULTILINE)
 # Empty slots, and the names of sockets, pipes and other files that are not stored anywhere.
 _NOT_STORED = re.compile(r"<none>|(TCP|UDP|UNIX|NETLINK|PACKET|MPTCP)[-\w]*|\[.*\]|\w+:\[.*\]|")
 _BDI = Path("/sys/class/bdi")
 _SIGKILL_BIT, _PF_EXITING, _PF_KTHREAD = 1 << 8, 0x4, 0x200000
 STALLED = "waits for I/O to a mapped file that cannot be identified"
+LOCKED = "has an io_uring whose files cannot be listed"
+# The process may only wait for another volume, and is then killed as a writer of that one.
+UNANSWERED = (STALLED, LOCKED)
 
 
 class Descriptor(NamedTuple):
@@ -46,6 +48,8 @@ class User:
     writes: bool = False
     devices: dict[str, list[Descriptor]] = field(default_factory=dict)
     """Its descriptors of each device, by number. There are none if the device is only mapped."""
+    has_ring: bool = False
+    maps_ring: bool = False
     doubt: str = ""
     """Why it may write to the stack through a file that cannot be traced."""
 
@@ -63,15 +67,6 @@ def users(stack: Stack) -> list[User]:
     search = _Search(stack)
     found = (search.examine(pid) for pid in process_ids() if not _is_kernel_thread(pid))
     return [user for user in found if user.uses or user.doubt]
-
-
-def threads(pid: int) -> list[Path]:
-    tasks = PROC / str(pid) / "task"
-    return [tasks / name for name in sorted(sysfs.names(tasks), key=int)]
-
-
-def waits_for_io(pid: int) -> bool:
-    return "D" in map(state_of, threads(pid))
 
 
 def memory_attribute(pid: int, path: Path) -> str | None:
@@ -114,16 +109,27 @@ class _Search:
         self._stack = stack
         self._mounts = {mount.id: mount for table in stack.tables.values() for mount in table}
         numbers = (map(int, each.split(":")) for each in (*stack.numbers, *stack.unresolved))
-        words = [" /dev/", *(f" {major:02x}:{minor:02x} " for major, minor in numbers)]
+        words = [
+            " /dev/",
+            re.escape(rings.RING),
+            *(f" {major:02x}:{minor:02x} " for major, minor in numbers),
+        ]
         self._is_of_interest = re.compile("|".join(words)).search
 
     def examine(self, pid: int) -> User:
         user = User(pid, "")
         for thread in _with_own_descriptors(pid):
-            self._add_descriptors(user, thread)
+            try:
+                self._add_descriptors(user, thread)
+            except OSError as error:
+                # A thread that has ended refuses too. The opens of devices are counted anyway.
+                if thread_status(thread) and self._stack.file_systems:
+                    user.doubt = f"does not show its files ({error.strerror})"
             user.uses |= any(self._stack.has(locate(thread / link)) for link in ("cwd", "root"))
             if not user.writes:
                 self._add_mappings(user, thread)
+        if user.maps_ring and not user.has_ring and self._stack.file_systems:
+            user.doubt = user.doubt or LOCKED  # a registered ring needs no descriptor
         if user.uses or user.doubt:
             user.name = sysfs.attribute(PROC / str(pid) / "comm") or "a program"
         return user
@@ -131,7 +137,8 @@ class _Search:
     def _add_descriptors(self, user: User, thread: Path) -> None:
         targets = dict(_targets(thread))
         for name, target in targets.items():
-            if target == _RING:
+            if target == rings.RING:
+                user.has_ring = True
                 self._add_registered(user, thread, name, set(targets.values()))
             # The target of a file is its path; that of a socket is "socket:[812]".
             file = locate(thread / "fd" / name) if target.startswith("/") else None
@@ -159,17 +166,14 @@ class _Search:
         return is_virtual and not file.device
 
     def _add_registered(self, user: User, thread: Path, ring: str, targets: set[str]) -> None:
-        """Examines the files that are open only in an io_uring. Linux 6.12 shows their names
-        without a directory (io_uring/fdinfo.c)."""
-        listed = _REGISTERED.search(f"{sysfs.attribute(thread / 'fdinfo' / ring)}\n")
-        if listed is None or not self._stack.file_systems:
+        """Examines the files that are open only in an io_uring."""
+        if not self._stack.file_systems or user.doubt == LOCKED:
             return
-        # The list is omitted while a submission holds the ring's lock.
-        if listed[1] != "0" and not listed[2] and waits_for_io(user.pid):
-            user.doubt = "has registered files with io_uring"
+        if (found := rings.read(user.pid, thread, ring)) is None:
+            user.doubt = user.doubt or LOCKED
+            return
         known = targets | {PurePath(target).name for target in targets}
-        for line in listed[2].splitlines():
-            name = unescape(line.partition(": ")[2])
+        for name in found.files:
             if name in known or _NOT_STORED.fullmatch(name):
                 continue
             is_deleted = name.endswith(" (deleted)")
@@ -186,6 +190,7 @@ class _Search:
             return
         for line in filter(self._is_of_interest, text.split("\n")):
             fields = line.split(maxsplit=5)
+            user.maps_ring |= fields[5] == rings.RING
             major, _, minor = fields[3].partition(":")
             number, writes = f"{int(major, 16)}:{int(minor, 16)}", fields[1][1::2] == "ws"
             # For a mapped device, the number is that of the file system that contains its name.
@@ -208,11 +213,16 @@ def _is_kernel_thread(pid: int) -> bool:
 
 
 def _targets(thread: Path) -> Iterator[tuple[str, str]]:
-    for name in sysfs.names(thread / "fd"):
+    """Raises OSError if the kernel refuses to show them."""
+    for name in os.listdir(thread / "fd"):
         try:
             yield name, os.readlink(thread / "fd" / name)
-        except OSError:
+        except FileNotFoundError:
             continue  # closed in the meantime
+        except OSError as error:
+            if error.errno != errno.ENAMETOOLONG:
+                raise
+            yield name, "/..."
 
 
 def _is_writable(thread: Path, name: str) -> bool:

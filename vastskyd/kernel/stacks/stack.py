@@ -16,7 +16,7 @@ from vastskyd.kernel import device_users, sysfs
 from vastskyd.kernel.file_location import FileLocation, capacity, locate
 from vastskyd.kernel.ioctl import ioctl
 from vastskyd.kernel.mounts import Mount, Place, btrfs_number, leads_to, read_mounts
-from vastskyd.kernel.stacks.probes import probe
+from vastskyd.kernel.stacks.probes import is_waiting, probe
 
 PROC = Path("/proc")
 BLOCK = Path("/sys/class/block")
@@ -64,6 +64,9 @@ class Stack:
         self._overlays = [places[0].mount for places in layers.values()]
         self._layers = {number: _upper_directory(places) for number, places in layers.items()}
         self._backing_files = dict(_backing_files())
+        unlocated = (name for name in _attached_loops() if name not in self._backing_files)
+        self.silent_loops = list(filter(is_waiting, unlocated))
+        """The loop devices whose files are unknown, because their file systems do not answer."""
         self._add(list(names))
         while self._extend():
             pass
@@ -143,9 +146,10 @@ class Stack:
     def may_be_below(self, path: Path | str) -> bool:
         """Returns whether the stack may store the overlay that contains this file. An overlay
         reports the capacity of its upper directory (ovl_statfs in fs/overlayfs/super.c)."""
-        size = probe(f"statfs {path}", partial(capacity, path)) if self.file_systems else None
-        places = (each.place for each in self.file_systems)
-        return size is not None and any(not at or capacity(at.path) == size for at in places)
+        if not self.file_systems or (size := _capacity(path)) == 0:
+            return False
+        sizes = (each.place and _capacity(each.place.path) for each in self.file_systems)
+        return size is None or any(each in (size, None) for each in sizes)
 
     def has_root(self) -> bool:
         """Returns whether the host itself runs from the stack, which then cannot be dismantled."""
@@ -190,18 +194,23 @@ def on_or_below(table: list[Mount], numbers: set[str]) -> list[Mount]:
     return list(found.values())
 
 
+def _capacity(path: Path | str) -> int | None:
+    return probe(f"statfs {path}", partial(capacity, path))
+
+
 def _of_file_systems(table: list[Mount], numbers: set[str]) -> list[Mount]:
     return [mount for mount in table if mount.number in numbers]
 
 
 def _mount_tables() -> dict[int, list[Mount]]:
     """Returns the mounts of each namespace, by one of its processes."""
-    first: dict[str, int] = {}
+    first: dict[str, tuple[int, list[Mount]]] = {}
     for pid in process_ids():
         with suppress(OSError):  # the process has ended
-            first.setdefault(os.readlink(PROC / str(pid) / "ns/mnt"), pid)
-    texts = {pid: sysfs.attribute(PROC / str(pid) / "mountinfo") for pid in first.values()}
-    return {pid: read_mounts(text or "") for pid, text in texts.items()}
+            namespace = os.readlink(PROC / str(pid) / "ns/mnt")
+            if namespace not in first and (text := sysfs.attribute(PROC / str(pid) / "mountinfo")):
+                first[namespace] = pid, read_mounts(text)
+    return dict(first.values())
 
 
 def _layered_mounts(tables: dict[int, list[Mount]]) -> dict[str, list[Place]]:
@@ -254,11 +263,14 @@ def _changed_ns(path: str) -> int | None:
     return probe(f"stat {path}", lambda: os.stat(path).st_ctime_ns)
 
 
+def _attached_loops() -> list[str]:
+    return sorted(each.parent.parent.name for each in BLOCK.glob("loop*/loop/backing_file"))
+
+
 def _backing_files() -> Iterator[tuple[str, FileLocation]]:
     """Asks each loop device, because the path in sysfs may be that of another namespace. The answer
     waits for the server of a file on NFS or FUSE (loop_get_status in drivers/block/loop.c)."""
-    for attribute in sorted(BLOCK.glob("loop*/loop/backing_file")):
-        name = attribute.parent.parent.name
+    for name in _attached_loops():
         if found := probe(name, partial(_ask_loop, name)) or resolve(_backing_path(name)):
             yield name, found
 
