@@ -23,7 +23,7 @@ class Area(NamedTuple):
 
 AREAS = {
     "md": Area(
-        "kernel/md/ ports/md.py raid1.py array_legs.py scrub resync redundancy.py",
+        "kernel/md/ adapters.py ports/md.py raid1.py array_legs.py scrub resync redundancy.py",
         "kernel[md] /test_scrub_ /test_resync_ /test_own_disk_ /test_matrix_storage_"
         " /test_mixed_kernels_",
     ),

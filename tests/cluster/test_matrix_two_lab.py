@@ -14,7 +14,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.usefixtures("rows")]
 
 NOTICED_S = 8.0
 MD_IDLE_S = 0.25
-MARK_CLEAN_EARLY = "for f in /sys/block/md*/md/safe_mode_delay; do echo 0.2 > $f; done"
+MARK_CLEAN_EARLY = "for f in /sys/block/md[!5]*/md/safe_mode_delay; do echo 0.2 > $f; done"
 
 
 def test_a_rack(cluster: Cluster) -> None:
@@ -26,7 +26,7 @@ def test_a_rack(cluster: Cluster) -> None:
         cluster.ctl("volume delete two --yes", 90)
         ensure_volumes(cluster)
     if LAYOUT == "raid1":
-        delays = cluster[HEAD].run("cat /sys/block/md*/md/safe_mode_delay").stdout.split()
+        delays = cluster[HEAD].run("cat /sys/block/md[!5]*/md/safe_mode_delay").stdout.split()
         assert {float(delay) for delay in delays} == {SAFE_MODE_DELAY_S}
         cluster[HEAD].run(MARK_CLEAN_EARLY)
     with row(cluster, "a-rack", "two", "three", pause_s=2 * MD_IDLE_S) as it:

@@ -328,7 +328,7 @@ def test_foreign_md_checks_are_stopped(cluster: Cluster) -> None:
             # sync_max keeps it from ending unaided.
             start = f"echo 0 >sync_min; echo 1024 >sync_max; echo {action} >sync_action"
             idle = "grep -x idle /sys/block/md*/md/sync_action"
-            restored(cluster[HEAD], f"set -e; cd /sys/block/md*/md; {start}", idle)
+            restored(cluster[HEAD], f"set -e; cd /sys/block/md[!5]*/md; {start}", idle)
         limit = "cat /sys/block/md*/md/sync_max"
         eventually(
             "it is raised",

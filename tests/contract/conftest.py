@@ -24,6 +24,7 @@ if _IN_GUEST:  # a guest has no tests/conftest.py
 # By name: a guest has no tests.sim.
 _WORLD = "tests.contract.lab_world" if _IN_GUEST else "tests.sim.contract_world"
 _SUITES = (
+    "test_adapters.py",
     "test_dm.py",
     "test_links.py",
     "test_mirror.py",
@@ -45,6 +46,7 @@ _SIMULATED = () if _IN_GUEST else _SUITES
 
 # What has no world here is not collected; test_on_real_kernel.py runs all of it in a guest.
 _REAL_ONLY = [
+    "test_adapter_devices.py",
     "test_alignment.py",
     "test_alignment_filters.py",
     "test_discards.py",

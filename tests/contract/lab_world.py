@@ -15,13 +15,15 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 from tests.contract.world import Served
+from vastskyd.kernel import sysfs
 from vastskyd.kernel.call_client import CallClient, Calls
 from vastskyd.kernel.call_worker import start
-from vastskyd.kernel.devicemapper import alignment
+from vastskyd.kernel.devicemapper import adapters, alignment
 from vastskyd.kernel.key_files import KeyFiles
 from vastskyd.kernel.md import mdadm
 from vastskyd.kernel.subprocesses import run
 from vastskyd.model.cluster.records import Encryption, Transport
+from vastskyd.model.device_names import AdapterName, LegName, LinkName
 from vastskyd.model.errors import VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.state.desired_state import Endpoint
@@ -85,7 +87,6 @@ class LabWorld:
         self._servers: dict[int, subprocess.Popen[bytes]] = {}
         self._tables: dict[str, str] = {}
         self._ports: dict[str, int] = {}
-        self._refusing: set[str] = set()
         self._names = 0
 
     def _cut(self, size_bytes: int) -> tuple[str, int]:
@@ -133,8 +134,27 @@ class LabWorld:
         disk, start = self._tables[device].split()[3:]
         good = f"0 {first} linear {disk} {start}"
         await self._load(device, f"{good}\n{first} {whole - first} linear {loop.strip()} 0")
-        self._refusing.add(device)
         await self._reinstate(device)
+
+    async def remap(self, device: str, target: str) -> None:
+        await self._load(device, f"0 {self._tables[device].split()[1]} {target}")
+
+    @asynccontextmanager
+    async def failing_with_target_errors(self, device: str) -> AsyncIterator[None]:
+        """All requests fail with BLK_STS_TARGET meanwhile, including flushes."""
+        await aside("modprobe scsi_debug dev_size_mb=24 && udevadm settle")
+        found = await aside("ls -d /sys/bus/pseudo/drivers/scsi_debug/adapter0/host*/*/*/block/*")
+        disk = Path(found.strip())
+        errors = f"/sys/kernel/debug/scsi_debug/{disk.parents[1].name}/error"
+        await aside("mountpoint -q /sys/kernel/debug || mount -t debugfs none /sys/kernel/debug")
+        await self.remap(device, f"linear /dev/{disk.name} 0")
+        for command in ("0x2a", "0x8a", "0x35"):  # WRITE(10), WRITE(16), SYNCHRONIZE CACHE(10)
+            await aside(f"echo '2 1 {command} 0 0 0x2 0x4 0x44 0' >{errors}")  # HARDWARE ERROR
+        try:
+            yield
+        finally:
+            await self.mend_path(device)
+            await aside("udevadm settle; modprobe -r scsi_debug")
 
     async def slow_down_writes(self, device: str, delay_ms: int) -> None:
         _, sectors, _, *place = self._tables[device].split()
@@ -144,19 +164,14 @@ class LabWorld:
 
     async def mend_path(self, device: str) -> None:
         await self._load(device, self._tables[device])
-        if device in self._refusing:
-            self._refusing.remove(device)
-            await self._reinstate(device)
 
     async def _reinstate(self, device: str) -> None:
         """A suspended device fails what is read ahead (drivers/md/dm.c, dm_submit_bio), as udev may
         do just then; to dm-multipath above it that is a path's error."""
-        await aside(
-            f"path=$(basename $(readlink -f {device}));"
-            " for leg in /sys/block/$path/holders/*; do"
-            ' dmsetup message /dev/$(basename $leg) 0 "reinstate_path'
-            ' $(cat /sys/block/$path/dev)"; done'
-        )
+        for each in await self.kernel.dm.devices():
+            name = LegName.parse(each.uuid) or LinkName.parse(each.uuid)
+            if name and Path(device).name in each.slaves:
+                await self.kernel.dm.retry_leg(name)
 
     async def _load(self, device: str, table: str) -> None:
         await aside(
@@ -307,6 +322,9 @@ class LabWorld:
                     await aside(f"dmsetup resume {device.name}")
                     await aside(f"dmsetup message {device.name} 0 fail_if_no_path")
         await self._take_down()
+        for uuid in sysfs.BLOCK.glob("dm-*/dm/uuid"):
+            if adapter := AdapterName.parse(sysfs.attribute(uuid) or ""):
+                await asyncio.to_thread(adapters.discard, adapter)
         for nbd in await kernel.initiator.paths():
             await kernel.initiator.disconnect(nbd.device)
         for port in list(self._servers):

@@ -11,6 +11,7 @@ import pytest_asyncio
 
 from tests.contract.lab_world import aside
 from vastskyd.kernel import sysfs
+from vastskyd.kernel.md import mdadm
 from vastskyd.model.device_names import ChangeName, LinkName, UseName
 from vastskyd.model.errors import BusyError
 from vastskyd.model.ids import VolumeId
@@ -23,7 +24,8 @@ BLOCK = bytes(range(256)) * 16
 
 
 def arrays():
-    return [path for path in Path("/sys/block").glob("md*") if sysfs.names(path / "slaves")]
+    found = (path for path in Path("/sys/block").glob("md*") if mdadm.is_filter(path.name))
+    return [path for path in found if sysfs.names(path / "slaves")]
 
 
 def filter_parts():

@@ -510,22 +510,6 @@ async def test_leg_that_becomes_the_last_during_a_fail_is_kept(
     await stack.world.write(stack.array, 2 * MIB, BLOCK)
 
 
-async def test_a_leg_whose_disk_refuses_a_write_is_out(stack: Stack) -> None:
-    """Else md would go on with a copy that lacks the block."""
-    await stack.create(2, 2)
-    md = stack.world.kernel.md
-    await md.make_writable(stack.array)
-    await stack.world.write(stack.array, 0, BLOCK)
-    await stack.world.refuse_writes(stack.paths[1], MD_DATA_OFFSET_BYTES + FAR)
-    await stack.world.write(stack.array, MIB, BLOCK)
-    assert await stack.states() == [MemberState.IN_SYNC] * 2
-    await asyncio.wait_for(stack.world.write(stack.array, FAR, BLOCK), 10)
-    states = await stack.states()
-    assert states[0] is MemberState.IN_SYNC
-    assert states[1] in (None, MemberState.FAULTY)
-    assert await stack.world.read(stack.array, FAR, 4096) == BLOCK
-
-
 async def test_an_array_in_use_is_not_stopped(stack: Stack) -> None:
     await stack.create(2, 2)
     md = stack.world.kernel.md

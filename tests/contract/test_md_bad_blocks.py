@@ -204,36 +204,6 @@ async def test_an_overwrite_survives_a_crash_only_with_a_guard(stack: Stack, gua
     assert await read(stack, FAR + 8192) == OTHER
 
 
-async def test_a_leg_that_refuses_a_write_is_out_and_returns_complete(stack: Stack) -> None:
-    world, md = stack.world, stack.world.kernel.md
-    await start(stack, 2, 2)
-    await world.refuse_writes(stack.paths[1], MD_DATA_OFFSET_BYTES + FAR)
-    await asyncio.wait_for(world.write(stack.array, FAR, OTHER), 20)
-    await world.mend_path(stack.paths[1])
-    assert "in_sync" in attribute(stack, f"dev-{Path(stack.legs[1]).name}/state").read_text()
-    assert await stack.states() == [MemberState.IN_SYNC, MemberState.FAULTY]
-    await md.add(stack.array, stack.legs[1], fresh=False)
-    await stack.whole()
-    assert await logs(stack) == [(), ()]
-    assert await md.read_leg(stack.legs[1], FAR, len(BLOCK)) == OTHER
-
-
-async def test_a_leg_that_refuses_a_write_stays_for_a_masked_block(stack: Stack) -> None:
-    world, dm, mask = stack.world, stack.world.kernel.dm, MaskName.of(stack.name(0))
-    await start(stack, 2, 2)
-    await world.refuse_writes(stack.paths[1], MD_DATA_OFFSET_BYTES + FAR)
-    await asyncio.wait_for(world.write(stack.array, FAR, OTHER), 20)
-    await world.mend_path(stack.paths[1])
-    path = await dm.ensure_mask(mask, stack.paths[0], at(FAR + 8192), LEG_SIZE)
-    await dm.ensure_leg(stack.name(0), (path,), LEG_SIZE)
-    with_mask = await stack.states()
-    await dm.ensure_leg(stack.name(0), (stack.paths[0],), LEG_SIZE)
-    for part in MASK_PARTS:
-        await dm.remove(mask.dm_name(part))
-    assert with_mask == WHOLE
-    assert await stack.states() == [MemberState.IN_SYNC, MemberState.FAULTY]
-
-
 async def test_two_damaged_legs_yield_a_complete_third(stack: Stack) -> None:
     await start(stack, 2, 3)
     log(stack, 0, FAR)
@@ -386,43 +356,6 @@ async def user_of(stack: Stack) -> str:
         (LinearTarget(stack.array, 0, SIZE),),
     )
     return await stack.world.kernel.dm.ensure_linear("vastsky-user", uuid, table, public=False)
-
-
-async def test_a_write_that_all_legs_refuse_is_logged_until_a_rewrite(stack: Stack) -> None:
-    world, md, offset = stack.world, stack.world.kernel.md, MD_DATA_OFFSET_BYTES + FAR
-    await start(stack, 2, 2)
-    for path in stack.paths:
-        await world.refuse_writes(path, offset)
-    for _ in range(2):
-        with pytest.raises(OSError, match="Input/output"):
-            await asyncio.wait_for(world.write(stack.array, FAR, OTHER), 20)
-        with pytest.raises(DeviceError, match="no leg"):
-            await md.rewrite(stack.array, ((offset, BLOCK),))
-    for path in stack.paths:
-        await world.mend_path(path)
-    assert (await stack.states(), await logs(stack)) == (WHOLE, [at(FAR)] * 2)
-    assert await read(stack, FAR) is None
-    await md.rewrite(stack.array, ((offset, BLOCK[:512]),))
-    assert len((await stack.shown()).write_errors) == 2
-    await md.rewrite(stack.array, ((offset + 512, BLOCK[512:]),))
-    assert await read(stack, FAR) == BLOCK
-    log(stack, 0, 0)  # the flags are shown only with an entry
-    assert not (await stack.shown()).write_errors
-    await world.write(stack.array, FAR, OTHER)
-
-
-async def test_a_released_leg_takes_writes_to_its_logged_blocks(stack: Stack) -> None:
-    world = stack.world
-    await start(stack, 1, 2)
-    await world.refuse_writes(stack.paths[0], MD_DATA_OFFSET_BYTES + FAR)
-    with pytest.raises(OSError, match="Input/output"):
-        await asyncio.wait_for(world.write(stack.array, FAR, OTHER), 20)
-    await world.mend_path(stack.paths[0])
-    with pytest.raises(OSError, match="Input/output"):
-        await asyncio.wait_for(world.write(stack.array, FAR, OTHER), 20)
-    await world.kernel.md.store_bad_blocks(stack.array, tuple((await stack.shown()).write_errors))
-    await world.write(stack.array, FAR, OTHER)
-    assert await read(stack, FAR) == OTHER
 
 
 async def test_a_rewrite_precedes_the_writes_of_suspended_users(stack: Stack) -> None:

@@ -1,5 +1,6 @@
 """Disabling and flushing write caches, on the kernel's scsi_debug, and md after a lost cache."""
 
+import asyncio
 from collections.abc import AsyncIterator
 from functools import partial
 from pathlib import Path
@@ -7,8 +8,9 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
+from tests.contract.dm_fixtures import held
 from tests.contract.lab_world import LabWorld, aside
-from tests.contract.md_fixtures import BLOCK, OTHER, UUID, Stack
+from tests.contract.md_fixtures import BLOCK, FAR, LEG_SIZE, OTHER, UUID, Stack
 from tests.contract.pool_fixtures import (
     CIPHER,
     KEY,
@@ -32,6 +34,7 @@ from vastskyd.model.state.crypt_state import CryptSpec
 from vastskyd.model.state.use_state import UseSpec
 from vastskyd.model.units import MD_DATA_OFFSET_BYTES, MIB
 from vastskyd.ports.devicemapper import LinearTarget
+from vastskyd.ports.md import MemberState
 from vastskyd.ports.thin_pools import PoolTable
 
 EXTENT = ExtentId("1" * 16)
@@ -186,3 +189,21 @@ async def test_shared_volume_passes_flushes_to_its_first_pool(
     async with world.opened(use.top.device):
         await settled(world, spec)
     assert [await gets_flushes(each.device) for each in (use.link, use.top)] == [True, True]
+
+
+async def test_md_keeps_a_leg_whose_uncached_disk_refuses_flushes(world: LabWorld) -> None:
+    """md writes its metadata with a preceding flush, and drops a leg that fails it. A leg passes on
+    this target error, so only the route through the array keeps it from md."""
+    stack, dm = Stack(world), world.kernel.dm
+    await stack.create(2, 2)
+    await world.kernel.md.make_writable(stack.array)
+    await dm.ensure_leg(stack.name(1), (stack.paths[1],), LEG_SIZE, uncached=True)
+    async with world.failing_with_target_errors(stack.paths[1]):
+        with pytest.raises(OSError, match="Remote I/O"):
+            await world.flush(stack.paths[1])
+        write = asyncio.ensure_future(world.write(stack.array, FAR, OTHER))
+        assert await held(write)
+        assert await stack.states() == [MemberState.IN_SYNC] * 2
+    await dm.retry_leg(stack.name(1))
+    await asyncio.wait_for(write, 20)
+    assert await stack.states() == [MemberState.IN_SYNC] * 2

@@ -61,7 +61,7 @@ def ensure_use(monkeypatch):
 
 def ensure_padding(monkeypatch):
     table = tables.linear(((NUMBER, 0, MIB),))
-    monkeypatch.setattr(active_table, "read", lambda _: alignment._padded(table[0]))
+    monkeypatch.setattr(active_table, "read", lambda _: tables.padded(table[0]))
     monkeypatch.setattr(alignment, "_whole", lambda _: table[0])
     monkeypatch.setattr(alignment, "filter_arrays", Mock())
     monkeypatch.setattr(sysfs, "number_name", lambda _: "dm-1")

@@ -132,6 +132,8 @@ class _Watch:
                 self._busy(self._devices, f"{door.host} keeps calling {point[:-5]}")
             elif point in _WIPING:
                 self._wipes[door] += _WIPING[point]
+            elif point == "dm.retry_leg":
+                self._devices.pop(_SENDING, None)  # repeated writes count, even if they fail
             is_fault = True  # unless the call returns
             try:
                 is_fault = (fault := point_now(door, point)) is not None

@@ -7,8 +7,8 @@ from msgspec.structs import replace
 
 from tests.sim.cluster import APART, SimCluster, data_grain
 from tests.sim.fixtures.recovery import lose, recover
+from tests.sim.fixtures.releases import omit_adapters
 from tests.sim.fixtures.replicas import (
-    GRAINS,
     Replica,
     apart,
     masks,
@@ -77,7 +77,6 @@ async def fail_reads_of_a_rebuild(cluster: SimCluster, **fields: object) -> Repl
     cluster.world.hosts["s1"].pull(other.media.serial)
     await cluster.until("it is rebuilding", 90, lambda: array(cluster).sync_action == "recover")
     own.media.fails_reads = True
-    await is_lost(cluster)
     return own
 
 
@@ -85,15 +84,12 @@ async def fail_reads_of_a_rebuild(cluster: SimCluster, **fields: object) -> Repl
 @simulated(head_with_a_disk)
 async def test_read_errors_of_a_whole_disk_in_a_rebuild(cluster: SimCluster, thin: bool) -> None:
     own = await fail_reads_of_a_rebuild(cluster, thin=thin)
-    await cluster.until(
-        "md has given up the rest", 60, lambda: array(cluster).sync_action == "idle"
-    )
+    await asyncio.sleep(120)
+    assert not any(member.bad for member in array(cluster).members)
     own.media.fails_reads = False
-    await returns(cluster)
     await cluster.until("it is rebuilt", 90, cluster.redundant)
     assert "no difference" in (await cluster.do(requests.ScrubVolume(volume="v"))).message
-    assert not any(member.bad for member in array(cluster).members)
-    assert "data-recovered" in await cluster.events()
+    assert not await unreadable(cluster)
     assert not cluster.state().disks[own.disk.id].bad_sectors
 
 
@@ -112,6 +108,7 @@ async def test_a_rebuild_resumes_after_a_full_log(
         return replace(found, bad_blocks=cut, logs_bad_blocks=cut == found.bad_blocks)
 
     monkeypatch.setattr(simulated_md, "_describe", with_short_page)
+    omit_adapters(cluster.world)
     own = await fail_reads_of_a_rebuild(cluster)
     await cluster.until("it is suspended", 30, lambda: cluster.state_of("v").segments[0].unreadable)
     own.media.fails_reads = False
@@ -121,15 +118,15 @@ async def test_a_rebuild_resumes_after_a_full_log(
 
 
 @simulated(head_with_a_disk)
-async def test_read_errors_of_a_whole_disk_move_no_leg(cluster: SimCluster) -> None:
+async def test_read_errors_of_a_whole_disk_lose_no_block(cluster: SimCluster) -> None:
     own, _ = sorted(await replicas(cluster), key=lambda leg: leg.disk.node)
     own.media.fails_reads = True
     assert not await unreadable(cluster)
     await asyncio.sleep(3)
-    assert cluster.state_of("v").lacks_blocks
     own.media.fails_reads = False
-    await returns(cluster)
-    assert not {"leg-damaged", "leg-moving", "leg-lost"} & set(await cluster.events())
+    await cluster.until("it is redundant", 120, cluster.redundant)
+    assert not cluster.state_of("v").lacks_blocks
+    assert not await unreadable(cluster)
 
 
 @pytest.mark.default_cases("move")
@@ -219,34 +216,11 @@ async def test_a_mask_is_removed_from_a_readable_block(cluster: SimCluster) -> N
     await cluster.until("the mask is gone", 10, lambda: not masks(cluster))
 
 
-@pytest.mark.parametrize("is_degraded", [False, True])
-@simulated(one_host)
-async def test_a_full_disk_costs_only_the_failed_writes(
-    cluster: SimCluster, is_degraded: bool
-) -> None:
-    legs = await replicas(cluster)
-    if is_degraded:
-        cluster.world.hosts["h1"].pull(legs.pop().media.serial)
-        assert await cluster.checker.write("h1", "v", 0)
-        await cluster.until("it has left", 30, lambda: len(array(cluster).members) == 1)
-    for leg in legs:
-        leg.media.full = True
-    for _ in range(3):
-        assert not await cluster.checker.write("h1", "v", BAD)
-        await asyncio.sleep(5)
-    await is_lost(cluster)
-    for leg in legs:
-        leg.media.full = False
-    await returns(cluster, within_s=15)
-    for number in range(GRAINS):
-        assert await cluster.checker.write("h1", "v", number)
-    assert not any(member.protected or member.refused for member in array(cluster).members)
-
-
 @simulated(one_host)
 async def test_legs_that_differ_after_unobserved_write_errors_supply_nothing(
     cluster: SimCluster,
 ) -> None:
+    omit_adapters(cluster.world)
     legs = await replicas(cluster)
     cluster.world.kill_daemon("h1", 2)
     for leg, is_acknowledged in zip(legs, (True, False), strict=True):
@@ -256,8 +230,6 @@ async def test_legs_that_differ_after_unobserved_write_errors_supply_nothing(
         leg.media.full = False
     await asyncio.sleep(20)
     assert await unreadable(cluster) == {BAD}
-    assert await cluster.checker.write("h1", "v", BAD)
-    await returns(cluster)
 
 
 @LONG

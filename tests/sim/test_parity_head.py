@@ -23,6 +23,7 @@ from tests.sim.fixtures.parity_arrays import (
     verify,
     without,
 )
+from tests.sim.fixtures.releases import no_adapters  # noqa: F401
 from tests.sim.parity import fill, hosts_of, parity_arrays
 from tests.tiers import long_except
 from vastskyd.head.shutdown import GENTLY_S, HeadShutdown
@@ -160,6 +161,7 @@ def test_a_leg_fails_during_the_replay(seed: int, returns: bool) -> None:
 
 
 @pytest.mark.long
+@pytest.mark.usefixtures("no_adapters")
 @simulated()
 async def test_a_rebuilt_leg_counts_although_the_manager_has_not_recorded_it(
     cluster: SimCluster,
@@ -313,6 +315,7 @@ async def test_detach_while_hosts_are_down(
     await verify(cluster)
 
 
+@pytest.mark.usefixtures("no_adapters")
 @pytest.mark.parametrize("layout", long_except(_HOSTS))
 def test_own_disk_refuses_a_write_without_redundancy(layout: Layout) -> None:
     async def body(cluster: SimCluster) -> None:
@@ -334,6 +337,21 @@ def test_own_disk_refuses_a_write_without_redundancy(layout: Layout) -> None:
         await verify(cluster)
 
     run(body, layout=layout)
+
+
+def test_a_write_that_an_indispensable_own_disk_refuses_waits() -> None:
+    async def body(cluster: SimCluster) -> None:
+        head, *others = by_role(cluster)
+        await without(cluster, others[-1])
+        media, writers = refuse_data(cluster, head), Writers(cluster)
+        await asyncio.sleep(30)
+        media.unwritable.clear()
+        await writers.stop()
+        assert not writers.errors
+        cluster.power_on(others[-1])
+        await verify(cluster)
+
+    run(body, layout=Layout.RAID5)
 
 
 @pytest.mark.parametrize("point", long_except(("window", "md.add.done")))

@@ -15,6 +15,7 @@ from tests.sim.fixtures.parity_arrays import (
     simulated,
     without,
 )
+from tests.sim.fixtures.releases import no_adapters  # noqa: F401
 from tests.sim.parity import fill, hosts_of
 from vastskyd.model.api import requests
 from vastskyd.simulator.kernel.array import DATA_GRAIN, SUPER_GRAIN
@@ -22,6 +23,7 @@ from vastskyd.simulator.kernel.array import DATA_GRAIN, SUPER_GRAIN
 pytestmark = pytest.mark.long
 
 
+@pytest.mark.usefixtures("no_adapters")
 @simulated()
 async def test_a_stale_leg_does_not_replace_one_without_a_superblock(cluster: SimCluster) -> None:
     head, _, stale = by_role(cluster)

@@ -1,9 +1,9 @@
-"""A disk of the head's own refuses a write: md drops that leg at once, whatever the manager has
-committed."""
+"""md drops a leg by itself, whatever the manager has committed."""
 
 import asyncio
 
 from tests.sim.cluster import Shape, SimCluster
+from tests.sim.fixtures.releases import omit_adapters
 from tests.sim.fixtures.volumes import attached, health
 from tests.sim.refusing import refuse_writes
 from tests.sim.shapes import simulated
@@ -31,6 +31,7 @@ def in_sync(cluster: SimCluster) -> set[int]:
 
 @simulated(lambda: SimCluster(3, HOSTS, disk_bytes=128 * MIB))
 async def test_writes_wait_until_the_manager_knows_of_the_lost_leg(cluster: SimCluster) -> None:
+    omit_adapters(cluster.world)
     await attached(cluster, head="n1")
     cluster.world.network.cut_control("m1", "n1")
     refuse_writes(cluster.world.hosts["n1"].media[0], 8)

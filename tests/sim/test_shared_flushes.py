@@ -1,4 +1,7 @@
-"""The devices of a shared volume pass flushes on once a device below them needs that."""
+"""The devices of a shared volume pass flushes on once a device below them needs that.
+
+Only a volume that was attached without adapters lacks a cache at first.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -10,6 +13,7 @@ from msgspec.structs import replace
 
 from tests.sim import sharing
 from tests.sim.fixtures.caches import with_caches
+from tests.sim.fixtures.releases import omit_adapters
 from tests.sim.sharing import TWO_HOSTS, Rig, device_of, move
 from vastskyd.head.observer import observe
 from vastskyd.head.planning.use_actions import ReloadLink, RetryLink
@@ -29,6 +33,7 @@ Change = Callable[[Rig], Awaitable[object]]
 
 async def start(rig: Rig, *, encrypted: bool = False) -> tuple[DmBlock, DmBlock]:
     """Returns the top device and the link of a volume whose only leg is on its head h1."""
+    omit_adapters(rig.world)
     if encrypted:
         for host in TWO_HOSTS:
             await rig.cluster.load_key(host)

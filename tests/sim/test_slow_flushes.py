@@ -138,10 +138,9 @@ async def test_journal_on_an_own_partition_uses_the_export_server(cluster):
 
 @pytest.mark.parametrize("cache", CacheMode)
 @simulated(lambda: parity_cluster(1, 1, disks=2))
-async def test_single_host_maps_its_disks_directly_without_write_back(cluster, cache):
+async def test_single_host_uses_the_export_server_too(cluster, cache):
     await attached(cluster, "n1", cache=cache)
-    assert await is_direct(cluster, "n1") == (cache is CacheMode.WRITE_THROUGH)
-    assert not await advice(cluster)
+    assert not await is_direct(cluster, "n1")
 
 
 def test_existing_disk_is_measured_once_and_gets_its_cache_at_the_next_attach(monkeypatch):

@@ -5,6 +5,9 @@ import asyncio
 import pytest
 
 from tests.sim import liveness, runs
+from tests.sim.fixtures.releases import (
+    no_adapters,  # noqa: F401
+)
 from tests.sim.transient_storm import HEAD, NAME, POLICY, Fault, Setup, TransientStorm
 from tests.tiers import long_except, regression_seeds
 from vastskyd.manager.rules.legs.copy_budget import CopyBudget
@@ -15,7 +18,6 @@ from vastskyd.model.device_names import MirrorName
 from vastskyd.ports.devicemapper import MirrorTable
 from vastskyd.simulator.kernel.devicemapper.mirrors import FakeMirrorDm
 from vastskyd.simulator.kernel.parity import ParityArray
-from vastskyd.simulator.kernel.raid1 import Raid1Array
 
 FOUND = regression_seeds(
     100314,
@@ -28,35 +30,16 @@ FOUND = regression_seeds(
     400438,
     400471,
     400759,
+    500334,
     501006,
     502001,
+    502152,
 )
 
 
 @pytest.mark.parametrize("seed", long_except(range(1, 12), 1) + FOUND)
 def test_storm(seed: int) -> None:
     TransientStorm.run_seed(seed)
-
-
-class TornStripeError(Exception):
-    """Tells the expected failure from all other assertions of the storm."""
-
-
-@pytest.mark.xfail(
-    reason="known issue: failed journal of a degraded parity volume",
-    raises=TornStripeError,
-    strict=True,
-)
-@pytest.mark.parametrize("seed", regression_seeds(500334, 502152))
-def test_forced_attach_after_a_failed_journal_keeps_the_data(seed: int) -> None:
-    trace: list[str] = []
-    try:
-        TransientStorm.run_seed(seed, trace=trace)
-    except AssertionError as error:
-        is_forced = any("journal" in line and "with `--force`" in line for line in trace)
-        if is_forced and "right would be" in str(error):
-            raise TornStripeError from error
-        raise
 
 
 async def prepared(setup: Setup) -> TransientStorm:
@@ -111,6 +94,7 @@ def test_a_write_outlasts_errors_of_all_legs(layout: Layout, legs: int, hosts: s
     runs.run(main())
 
 
+@pytest.mark.usefixtures("no_adapters")
 @pytest.mark.parametrize("is_target_lost", [False, pytest.param(True, marks=pytest.mark.long)])
 def test_parity_starts_again_after_a_read_error_in_its_rebuild(
     is_target_lost: bool, monkeypatch: pytest.MonkeyPatch
@@ -183,8 +167,6 @@ def test_a_failed_parity_array_holds_no_request() -> None:
 
 
 def test_a_journal_outlasts_full_disks_of_which_one_is_the_heads() -> None:
-    """Only the remote replica can hold the write, so that one must stay."""
-
     async def main() -> None:
         storm = await prepared(Setup(Layout.RAID5, 3, hosts="converged", spares=0))
         state = storm.cluster.state()
@@ -249,11 +231,9 @@ def test_a_mirror_leg_fails_as_its_rebuild_ends(monkeypatch: pytest.MonkeyPatch)
     runs.run(main())
 
 
+@pytest.mark.usefixtures("no_adapters")
 @pytest.mark.parametrize("seed", regression_seeds(233, 357))
-def test_a_volume_whose_journal_has_failed_can_be_attached_again(
-    seed: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.delattr(Raid1Array, "_error_of")  # the head sees the journal's error too late
+def test_a_volume_whose_journal_has_failed_can_be_attached_again(seed: int) -> None:
     assert any("attach again" in note for note in TransientStorm.run_seed(seed))
 
 

@@ -7,6 +7,7 @@ import pytest
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.legs import GRAINS, content, host_of, read_hosts, segment
 from tests.sim.fixtures.recovery import HOSTS, PATIENT
+from tests.sim.fixtures.releases import omit_adapters
 from tests.sim.refusing import refuse_writes
 from tests.sim.shapes import simulated
 from vastskyd.manager.state.context import DEAD_S
@@ -20,6 +21,7 @@ from vastskyd.simulator.kernel.write_cache import WriteCache
 
 async def written_on_second_leg(cluster: SimCluster) -> tuple[str, str]:
     """Attaches the volume on the host of md's second slot. Returns that host and the other."""
+    omit_adapters(cluster.world)
     await cluster.create(size_bytes=GRAINS * MIB)
     other, head = (host_of(cluster, leg.extent) for leg in segment(cluster).legs)
     await cluster.attach(head=head)
@@ -168,6 +170,7 @@ async def test_a_power_cut_during_the_detach_leaves_the_leg_suspect(cluster: Sim
 
 async def lost_while_attaching(cluster: SimCluster) -> None:
     """Host a creates the device while the manager is down."""
+    omit_adapters(cluster.world)
     await cluster.create(size_bytes=GRAINS * MIB)
     await cluster.attach(head="a")
     await cluster.detach()
@@ -254,6 +257,7 @@ async def test_the_host_of_the_only_trusted_leg_is_removed_only_after_a_forced_a
 @simulated(lambda: SimCluster(15, HOSTS, policy=PATIENT, disk_bytes=320 * MIB))
 async def test_the_head_of_a_clone_source_is_suspect_too(cluster: SimCluster, moves: bool) -> None:
     """It has no device, but writes to the clone go to its pool."""
+    omit_adapters(cluster.world)
     await cluster.create(size_bytes=GRAINS * MIB)
     await cluster.attach(head="a")
     await cluster.detach()
@@ -297,6 +301,7 @@ async def reboot_head_during_io_errors(cluster: SimCluster, head: str, storage: 
 
 @simulated(lambda: SimCluster(3, HOSTS, policy=PATIENT))
 async def test_an_indispensable_leg_is_tried_again_after_io_errors(cluster: SimCluster) -> None:
+    omit_adapters(cluster.world)
     await cluster.create(size_bytes=GRAINS * MIB)
     await cluster.attach(head="a")
     assert await cluster.checker.write("a", "v", 0)

@@ -1,4 +1,7 @@
-"""Tests rebuilds from a bad sector, which since Linux 7.0 break an array without a usable log."""
+"""Tests rebuilds from a bad sector, which since Linux 7.0 break an array without a usable log.
+
+md meets such a sector below a leg without an adapter.
+"""
 
 import asyncio
 
@@ -6,6 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from tests.sim.cluster import SimCluster, data_grain
+from tests.sim.fixtures.releases import omit_adapters
 from tests.sim.fixtures.replicas import unreadable
 from tests.sim.parity import fill, hosts_of, parity_cluster
 from tests.sim.refusing import refuse_writes
@@ -23,6 +27,7 @@ BAD = 3
 
 async def degrade(cluster: SimCluster) -> tuple[str, str]:
     """Leaves the only current copy on the head. Returns it, and the host that has no power."""
+    omit_adapters(cluster.world)
     await cluster.create("v", 8 * MIB)
     head, other = sorted(hosts_of(cluster, cluster.state_of("v").segments[0]))
     cluster.world.hosts[head].kernel.read_error_breaks_raid1 = True
@@ -138,6 +143,7 @@ async def test_a_write_error_on_the_last_copy_is_reported_and_suspends_no_rebuil
 
 @simulated(lambda: SimCluster(0, {"n1": (tuple(Role), 4)}, copies_apart=FailureDomain.DISK))
 async def test_a_rebuild_onto_another_disk_of_the_head_stays_suspended(cluster: SimCluster) -> None:
+    omit_adapters(cluster.world)
     host = cluster.world.hosts["n1"]
     host.kernel.read_error_breaks_raid1 = True
     host.kernel.logs_bad_blocks = False

@@ -9,6 +9,7 @@ from tests.sim.cluster import data_grain
 from tests.sim.fixtures.hosts import begin_shutdown, maintain, shut_down
 from tests.sim.fixtures.pauses import KINDS, measure
 from tests.sim.fixtures.reboots import HOSTS, device, is_on, on_three
+from tests.sim.fixtures.releases import no_adapters  # noqa: F401
 from tests.sim.fixtures.ups import (
     add_volumes,
     power_all_off,
@@ -164,6 +165,7 @@ async def restart_with_refused_block(writers, name, late):
     assert not writers.cluster.state_of(name).lost_ranges
 
 
+@pytest.mark.usefixtures("no_adapters")
 def test_a_write_that_the_first_hosts_own_leg_has_refused_is_kept():
     async def body(writers, cluster):
         name = await writers.add("two")

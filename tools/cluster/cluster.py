@@ -504,7 +504,7 @@ class Cluster:
 
     def paths(self, head: str) -> int:
         """Counts the head's active multipath paths. NBD reports even a dead link as connected."""
-        said = self.lab[head].run("dmsetup status --target multipath").stdout
+        said = self.lab[head].run("dmsetup status --target multipath | sed /-adapter-/d").stdout
         return len(re.findall(r" \d+:\d+ A ", said))
 
     def networks(self, head: str, store: str) -> set[str]:

@@ -107,7 +107,7 @@ MUTANTS = (
         "the kernel's target answers writes that are still in the disk's cache",
         "vastskyd/storage/write_caches.py",
         (
-            "                await self._disks.turn_off_write_cache(enrolled.path)\n",
+            "                await self._turn_off(enrolled)\n",
             "                pass\n",
         ),
         "tests/sim/test_transports.py::test_acknowledged_write_survives_a_targets_power_loss",

@@ -4,10 +4,25 @@ from tools.mutants.mutant import mutant
 
 _ERRORS = "tests/sim/test_slow_errors.py::test_"
 _FAULTS = "tests/sim/test_transient_faults.py::test_"
+_OWN = "tests/sim/test_own_disk_errors.py::test_"
 _PASSES = "tests/sim/test_slow_passes.py::test_"
 _SEARCH = "tests/kernel/test_bad_sectors.py::test_"
 
 MUTANTS = (
+    mutant(
+        "adapter-not-adopted",
+        "a leg that the previous release has set up never gets an adapter",
+        "vastskyd/head/planning/assembly.py",
+        ("or needs_other_adapter(leg, path, seen, observed)", ""),
+        _OWN + "an_attached_volume_gets_adapters_after_an_upgrade",
+    ),
+    mutant(
+        "adapter-fixed-cache",
+        "a disk whose cache stays enabled is mapped directly",
+        "vastskyd/manager/state/caches.py",
+        ("disk.integrity or disk.flush.is_fixed", "disk.integrity"),
+        _OWN + "an_own_disk_whose_cache_stays_on_is_not_mapped_directly",
+    ),
     mutant(
         "transient-cut-during-search",
         "a stall cancels the search for a bad sector",
@@ -119,13 +134,6 @@ MUTANTS = (
         "vastskyd/manager/rules/attachment/attach.py",
         ("volume, head, after=volume.attachment)", "volume, head)"),
         _FAULTS + "a_restart_outlasts_the_attach_timeout",
-    ),
-    mutant(
-        "transient-journal-keeps-failed-leg",
-        "a journal relies on a leg that has refused the write",
-        "vastskyd/kernel/md/attributes.py",
-        ("if yields or ", "if "),
-        "tests/kernel/test_md_logs.py::test_a_journals_leg_fails_before_the_other_has_answered",
     ),
     mutant(
         "transient-torn-row-stays",

@@ -470,6 +470,8 @@ def _leg(
         device.size_bytes,
         device.suspended,
         shown.masks.get(status.paths[0][0], ()) if status.paths else (),
+        status.lacks_adapter,
+        status.ignores_flush_errors,
     )
 
 

@@ -23,6 +23,7 @@ _EXTENT = re.compile(r"VASTSKY-EXTENT-([0-9a-f]{16})")
 _LEG = re.compile(r"VASTSKY-LEG-([0-9a-f]{24})-(\d{1,4})-([0-9a-f]{16})-(\d{1,10})")
 _SPLIT = re.compile(r"VASTSKY-SPLIT-([0-9a-f]{16})-(\d{1,10})-(\d{1,2})-(\d{1,10})")
 _MASK = re.compile(r"VASTSKY-MASK-([0-9a-f]{16})-(\d{1,10})-[A-Z]+")
+_ADAPTER = re.compile(r"VASTSKY-ADAPTER-(\d+:\d+)-[a-z0-9]+")
 _MIRROR = re.compile(r"VASTSKY-(?:MIRROR|COPIES)-([0-9a-f]{24})-(\d{1,4})-(\d{1,10})")
 _CHANGE = re.compile(r"VASTSKY-CHANGE-([0-9a-f]{24})-(\d{1,4})-(\d{1,10})")
 _POOL = re.compile(r"VASTSKY-(?:POOL|MAP|SPACE)-([0-9a-f]{24})-(\d{1,10})")
@@ -427,6 +428,30 @@ class FilterName(msgspec.Struct, frozen=True):
 
     def _suffix(self, part: str) -> str:
         return f"{self.below.removeprefix('vastsky-')}-{part}"
+
+
+ADAPTER_NAME_PREFIX = "vastsky-link-adapter-"
+
+
+class AdapterName(msgspec.Struct, frozen=True):
+    """The devices of the adapter on the path with the device number `below`, such as "254:3". The
+    adapter keeps that path open, so no other device can get its number."""
+
+    below: str
+
+    def dm_name(self, part: str = "top") -> str:
+        """Has the prefix of links, like a split device."""
+        return f"{ADAPTER_NAME_PREFIX}{self.below}-{part}"
+
+    def dm_uuid(self, part: str = "top") -> str:
+        return f"VASTSKY-ADAPTER-{self.below}-{part}"
+
+    @staticmethod
+    @lru_cache(_CACHE_SIZE)
+    def parse(dm_uuid: str) -> "AdapterName | None":
+        """Returns the name for the UUID of any of its devices."""
+        match = _ADAPTER.fullmatch(dm_uuid)
+        return match and AdapterName(match[1])
 
 
 def volume_dm_name(name: str) -> str:

@@ -16,6 +16,7 @@ from functools import partial
 from vastskyd.kernel import sysfs
 from vastskyd.kernel.devicemapper import ioctl
 from vastskyd.kernel.md import attributes
+from vastskyd.kernel.md.mdadm import is_adapter
 from vastskyd.ports.host import ALL_DEVICES
 from vastskyd.ports.transport import Initiator
 from vastskyd.udev.uevents import Uevents
@@ -129,7 +130,7 @@ class KernelEvents:
         names = [device.removeprefix("/dev/")]
         if device == ALL_DEVICES:
             names = [*self._md, *sysfs.names(sysfs.BLOCK)]
-        for array in (name for name in names if name.startswith("md")):
+        for array in (name for name in names if name.startswith("md") and not is_adapter(name)):
             self._unwatch_md(array)
             states = (f"dev-{member}/state" for member in attributes.members(array))
             for attribute in (*_MD_ATTRIBUTES, *states):

@@ -64,10 +64,16 @@ class PathCondition(StrEnum):
 
 class MultipathStatus(msgspec.Struct, frozen=True):
     """The kernel name and condition of each of a leg's paths. `queues_io`: I/O waits while no path
-    works (queue_if_no_path)."""
+    works (queue_if_no_path).
+
+    `lacks_adapter`: an earlier release has set the leg up, so it passes a disk's media errors on.
+    `ignores_flush_errors`: it was set up as uncached. ensure_leg changes both online.
+    """
 
     paths: tuple[tuple[str, PathCondition], ...]
     queues_io: bool
+    lacks_adapter: bool = False
+    ignores_flush_errors: bool = False
 
 
 class MirrorTable(msgspec.Struct, frozen=True):
@@ -132,10 +138,16 @@ class DeviceMapper(Protocol):
         """Activates the device with exactly this table, and returns its path /dev/dm-N. A different
         table is replaced. Unless it is `public`, udev does not probe the device."""
 
-    async def ensure_leg(self, name: MultipathName, paths: tuple[str, ...], size_bytes: int) -> str:
+    async def ensure_leg(
+        self, name: MultipathName, paths: tuple[str, ...], size_bytes: int, uncached: bool = False
+    ) -> str:
         """Creates the leg's multipath device over one or more `paths`, and returns its path
         /dev/dm-N. It queues I/O when all paths fail. If the paths have changed, its table is
-        replaced and queued I/O resumes on the new paths."""
+        replaced and queued I/O resumes on the new paths.
+
+        Every failed read or write of a leg fails its path, except for a masked read. A leg always
+        accepts flushes, and never discards. `uncached`: the disk's write cache is disabled, so
+        failed flushes may be ignored. Otherwise their media errors are passed on."""
 
     async def ensure_split(self, name: SplitName, reads: str, writes: str, size_bytes: int) -> str:
         """Creates a device that sends reads to one device, and all other requests to another.

@@ -76,6 +76,7 @@ class EnrolledDisk:
     of the scan after which a metadata write first failed. `unsure`: the last write returned an
     error, but may have reached the disk or may still do so. `unstored` names the
     volumes whose settings did not fit into the metadata. `timed`: `measure` was tried.
+    `has_fixed_cache`: the last attempt to disable its write cache has failed.
     """
 
     block: BlockDevice
@@ -85,6 +86,7 @@ class EnrolledDisk:
     unsure: bool = False
     unstored: tuple[str, ...] = ()
     timed: bool = False
+    has_fixed_cache: bool = False
     writing: asyncio.Lock = field(default_factory=asyncio.Lock)
     _records: Memo[..., dict[ExtentId, ExtentRecord]] = field(default_factory=lambda: Memo(by_id))
 
@@ -102,14 +104,14 @@ class EnrolledDisk:
     @property
     def flush(self) -> FlushProfile:
         """The kernel merges the flushes of durable writes only without FUA (block/blk-flush.c).
-        A partition's cache stays enabled, and md would ignore a medium error of its flush. A loop
-        device reports EIO instead, which fails the leg's path. Swap must not wait for a local
-        export server, which needs memory to complete a write."""
+        Disabling a partition's cache would also slow down the other users of its disk. Swap must
+        not wait for a local export server, which needs memory to complete a write."""
         measured, block = self.description.flush, self.block
         slow = measured.slow and block.has_cache
         needs_export = block.partition or (slow and not (block.fua or block.file))
         keeps_cache = needs_export and block.has_cache and not block.below_swap
-        return FlushProfile(latency_us=measured.latency_us, slow=slow, keeps_cache=keeps_cache)
+        fixed = self.has_fixed_cache and not block.file
+        return msgspec.structs.replace(measured, slow=slow, keeps_cache=keeps_cache, is_fixed=fixed)
 
 
 class EnrolledDisks:

@@ -31,9 +31,8 @@ CONDITIONS = {
 
 def is_uncached(spec: ExtentSpec) -> bool:
     """Returns whether the disk's write cache must be disabled while a head maps this extent
-    directly. Parity requires that, and with a remote leg each write already waits until it is
-    durable there."""
-    return spec.recovery.parity is not None or len({leg.node for leg in spec.recovery.legs}) > 1
+    directly, even if the manager no longer wants that mapping."""
+    return spec.recovery.parity is not None or len(spec.recovery.legs) > 1
 
 
 def is_unaligned(spec: ExtentSpec, disk: EnrolledDisk | None) -> bool:

@@ -334,30 +334,17 @@ def test_former_head_that_keeps_running_is_fenced(cluster: Cluster) -> None:
 
 @pytest.mark.qemu
 def test_own_disk_refuses_writes_while_a_leg_is_out(cluster: Cluster) -> None:
-    """If the disk's error counts as a path error, dm-multipath queues the write. Otherwise md fails
-    one leg too many, and the volume has to be attached again. Neither may lose data."""
     volume = ParityVolume(cluster, legs=4)
     pulled = lose_a_leg(volume)
     start = data_offset(volume, volume.head)
     end = start + leg_data_length(volume.view().size_bytes, data_legs=3)
     sectors = [offset // SECTOR_BYTES for offset in range(start, end, CHUNK_BYTES)]
     volume.head.fail_sectors(DISK, sectors, reads=False, writes=True)
-    eventually(
-        "a write waits or fails",
-        lambda: volume.writer.has_ended or volume.view().health == "stalled",
-        LIMIT_S,
-    )
-    if volume.writer.has_ended:
-        assert "Input/output error" in volume.writer.result(0).stderr
-        volume.head.heal_sectors(DISK)
-        cluster.ctl(f"volume detach {NAME}", LIMIT_S)
-        cluster.ctl(f"volume attach {NAME} {volume.head.name}", LIMIT_S)
-        print("the write failed, and a new attach started the array again")
-    else:
-        volume.assert_writes_wait(since=volume.writer.count())
-        volume.head.heal_sectors(DISK)
-        volume.writer.goes_on(20, LIMIT_S)
-        print("the write waited:", volume.writer.end())
+    eventually("a write waits", lambda: volume.view().health == "stalled", LIMIT_S)
+    volume.assert_writes_wait(since=volume.writer.count())
+    volume.head.heal_sectors(DISK)
+    volume.writer.goes_on(20, LIMIT_S)
+    volume.writer.end()
     volume.writer.verify()
     volume.write()
     pulled.plug_disk(DISK)

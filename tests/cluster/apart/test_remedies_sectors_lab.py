@@ -17,7 +17,6 @@ from tests.cluster.apart.remedy_fixtures import (
 from tests.conftest import ROOT
 from tools.cluster.cluster import enrol, eventually
 from tools.lab.kernels import UML
-from tools.lab.progress import completes
 
 pytestmark = pytest.mark.lab
 
@@ -128,7 +127,7 @@ def test_mirror_with_one_replica_fails_only_the_bad_block(debs):
         eventually("nothing is lost", lambda: not lost(cluster, "data"), 10)
 
 
-def test_unreported_bad_sector_is_found_and_overwritten(debs):
+def test_bad_sector_of_an_own_disk_is_listed_and_overwritten(debs):
     with small_cluster(debs, {FIRST: 0}) as cluster:
         head, disks = cluster[FIRST], ScsiDisks(cluster[FIRST], 2)
         mount, scrub = f"mount {DEVICE} /srv/data", "vastskyctl volume scrub data"
@@ -136,12 +135,12 @@ def test_unreported_bad_sector_is_found_and_overwritten(debs):
         head.run(f"mkfs.ext4 -qb 4096 {DEVICE} && mkdir -p /srv/data && {mount} && {ORIGINAL}")
         head.run(f"cp /run/original /srv/data/file && umount /srv/data && {mount}")
         disks.damage("<block 37 ", offset_on(cluster, FIRST))
-        assert "interrupted" in show(head, scrub)
-        assert not cluster.volume("data").lost_ranges
+        show(head, scrub, 120)
+        eventually("it is listed", lambda: lost(cluster, "data"), 30)
 
         assert "/srv/data/file: Input/output error" in show(head, from_guide("find /srv/data"))
         head.run("umount /srv/data")
-        block = int(head.run(f"badblocks -b 4096 {DEVICE}").stdout)
+        block = int(lost(cluster, "data")[0].split()[-1]) // 4096
 
         def step(start, inode=""):
             command = from_guide(start).replace("151552", str(block * 4096))
@@ -155,7 +154,7 @@ def test_unreported_bad_sector_is_found_and_overwritten(debs):
         eventually("nothing is lost", lambda: not cluster.volume("data").lost_ranges, 10)
 
 
-def test_failover_ends_a_hanging_parity_read(debs):
+def test_own_bad_sector_of_a_degraded_parity_volume_is_named(debs):
     with small_cluster(debs, {FIRST: 2, SECOND: 0}, head2=UML) as cluster:
         other, head, disks = cluster[FIRST], cluster[SECOND], ScsiDisks(cluster[SECOND])
         cluster.ctl("cluster set --failure-domain disk")
@@ -171,13 +170,6 @@ def test_failover_ends_a_hanging_parity_read(debs):
         # This is beyond the stripes that udev has brought into the cache again.
         disks.damage("<block", offset_on(cluster, SECOND) + (5376 << 10))
         read = head.begin(COMPARE, HANG_S, check=False)
-        stays("the read hangs", lambda: not read.done())
-        assert cluster.volume("data").health == "degraded"
-
-        cluster.ctl(f"volume failover data {FIRST} --yes")
-        assert completes(read, 20)
-        assert "Input/output error" in read.result().stderr
-        eventually("the arrays are gone", lambda: head.run("! grep ^md /proc/mdstat"), 10)
-        other.run(WRITE)
-        again = other.begin(COMPARE, HANG_S, check=False)
-        stays("the block is still unreadable", lambda: not again.done(), 5)
+        eventually("it is named", lambda: cluster.volume("data").errors, 40)
+        assert not read.done()
+        assert f"block {disks.block} of {SECOND}:" in show(head, "vastskyctl status")

@@ -74,8 +74,8 @@ def test_timers(site):
         site.run(f"systemctl start {' '.join(services - {'mdcheck_start.service'})}")
         site.run("systemctl start --no-block mdcheck_start")  # it sleeps for minutes
         checks = "journalctl -q -t root -g 'start checking' | wc -l"
-        begun = f"test $({checks}) = $(grep -c ^md /proc/mdstat)"
-        idle = "! grep -v idle /sys/block/md*/md/sync_action"
+        begun = f"test $({checks}) = $(grep -c '^md[^5]' /proc/mdstat)"
+        idle = "! grep -v idle /sys/block/md[!5]*/md/sync_action"
         eventually("all checks have ended", lambda: site[SERVER].run(f"{begun} && {idle}"), 30)
     site.run("dmesg | grep 'md0: .*check done'")
     # Otherwise needrestart restarts it, and waits for its sleep.

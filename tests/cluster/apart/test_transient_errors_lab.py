@@ -9,7 +9,15 @@ from functools import partial
 import pytest
 
 from tests.cluster.apart.block_fixtures import blocks, event_kinds, lost
-from tests.cluster.apart.remedy_fixtures import FIRST, SCSI, SECOND, SETTINGS, ScsiDisks, show
+from tests.cluster.apart.remedy_fixtures import (
+    FIRST,
+    SCSI,
+    SECOND,
+    SETTINGS,
+    ScsiDisks,
+    show,
+    stays,
+)
 from tools.cluster.cluster import Cluster, Writer, enrol, eventually
 from tools.cluster.hosts import MIB, Hosts
 from tools.lab.disks import Disk
@@ -104,8 +112,6 @@ def rebuild_with_errors(cluster: Cluster, source: str, offset_bytes: int) -> Non
     errors = cluster[source].begin(f"{AWAIT_ERROR}; {spread}; sleep 3; {HEAL}", 120)
     cluster[FIRST].unplug_disk(REMOVABLE[source])
     errors.result()
-    if source == FIRST:
-        cluster[FIRST].run("journalctl -k --since -1min | grep 'unrecoverable I/O read error'")
 
 
 def is_rebuilt(cluster: Cluster, volume: str) -> bool:
@@ -114,7 +120,7 @@ def is_rebuilt(cluster: Cluster, volume: str) -> bool:
 
 def await_recovery(cluster: Cluster, volume: str, limit_s: float = 45) -> None:
     def is_whole() -> bool:
-        logs = partial(cluster[FIRST].run, "cat /sys/block/md*/md/dev-*/bad_blocks")
+        logs = partial(cluster[FIRST].run, "cat /sys/block/md[!5]*/md/dev-*/bad_blocks")
         return is_rebuilt(cluster, volume) and not (logs().stdout or lost(cluster, volume))
 
     eventually("two legs have all blocks", is_whole, limit_s)
@@ -180,7 +186,7 @@ def sparse_disks(cluster):
 
 
 @pytest.mark.usefixtures("sparse_disks")
-def test_writes_to_full_disks_leave_their_blocks_usable(cluster, volume):
+def test_a_write_to_full_disks_waits_for_space(cluster, volume):
     head, device = cluster[FIRST], f"/dev/vastsky/{volume}"
     legs = create(cluster, volume, "8M --class sparse")
     blocks(cluster, volume, "write")
@@ -189,12 +195,12 @@ def test_writes_to_full_disks_leave_their_blocks_usable(cluster, volume):
         head.run(f"fallocate -p -o {unwritten} -l 2M $(losetup -nO BACK-FILE {leg.disk_path})")
     head.run("mount -o remount,size=$(du -sk /srv/thin | cut -f1)k /srv/thin")
     try:
-        write = f"dd if=/dev/urandom of={device} bs=4096 seek=600 count=1 oflag=direct"
-        head.run(f"for _ in $(seq 10); do {write} && exit 1; sleep 1; done", 60)
+        write = head.begin(f"dd if=/dev/zero of={device} bs=4k seek=600 count=1 oflag=direct", 120)
+        stays("the write waits", lambda: not write.done())
     finally:
         head.run("mount -o remount,size=50% /srv/thin")
-    await_recovery(cluster, volume)
-    head.run(f"dd if={device} bs=2M skip=1 count=1 iflag=direct | cmp -n 2M - /dev/zero")
+    write.result(60)
+    await_recovery(cluster, volume, 90)
     assert blocks(cluster, volume) == []
     blocks(cluster, volume, "write", 4)
     assert blocks(cluster, volume, mib=4) == []
@@ -202,9 +208,8 @@ def test_writes_to_full_disks_leave_their_blocks_usable(cluster, volume):
 
 
 @pytest.mark.qemu
-def test_read_errors_that_fill_the_log_lose_nothing(cluster, volume):
-    """A log holds at most 128 MiB. On an emulated host, vastskyd would interrupt the rebuild before
-    md has filled the log, so the test stops vastskyd during the errors."""
+def test_a_rebuild_waits_while_its_source_fails_all_reads(cluster, volume):
+    """md must not see these errors even without vastskyd."""
     head, mib = cluster[FIRST], 160
     for name in ("d2", "d3"):
         head.plug_disk(Disk(name, 192 * MIB))
@@ -212,7 +217,7 @@ def test_read_errors_that_fill_the_log_lose_nothing(cluster, volume):
     classify(cluster, "large")
     create(cluster, volume, f"{mib}M --class large")
     blocks(cluster, volume, "write", mib)
-    md = head.run("dirname /sys/block/md*/md/dev-*").stdout.split()[0]
+    md = head.run("dirname /sys/block/md[!5]*/md/dev-*").stdout.split()[0]
     # A low sync_max would not pause the rebuild, because vastskyd raises it.
     head.slow_disk("d2", MIB)
     try:
@@ -221,17 +226,12 @@ def test_read_errors_that_fill_the_log_lose_nothing(cluster, volume):
         head.run("systemctl stop vastskyd && dmesg -C", 60)
         head.fail_sectors("d2")
         head.slow_disk("d2", 0)
-        ended = "dmesg | grep -E 'recovery? (interrupted|done)'"
-        outcome = head.run(f"until {ended}; do sleep 1; done", 300).stdout
-        entries = head.run(f"sort -u {md}/dev-*/bad_blocks").stdout.splitlines()
-        show(head, f"wc -l {md}/dev-*/bad_blocks; grep . {md}/array_state {md}/dev-*/state")
+        head.run(AWAIT_ERROR, 120)
+        stays("md logs no block", lambda: not head.run(f"cat {md}/dev-*/bad_blocks").stdout)
     finally:
         head.slow_disk("d2", 0)
         head.heal_sectors("d2")
         head.run("systemctl start vastskyd", 120)
-    assert "interrupted" in outcome, "the errors have not filled the log"
-    assert len(entries) > 300, "md has stopped early"  # sysfs shows about 400 of the 512 entries
-    # Slow reads can delay the recovery by a backoff of 200 s, and an emulated host rewrites slowly.
     await_recovery(cluster, volume, 400)
     assert blocks(cluster, volume, mib=mib) == []
     blocks(cluster, volume, "write")
@@ -249,12 +249,12 @@ def test_crashed_hosts_leg_is_dropped_with_few_superblock_updates(cluster, volum
         return int(head.run(f"{read} | od -An -tu8 -j200 -N8").stdout)
 
     # A clean array would hold the writes behind a superblock, before they reach the leg.
-    head.run("echo 0 | tee /sys/block/md*/md/safe_mode_delay")
+    head.run("echo 0 | tee /sys/block/md[!5]*/md/safe_mode_delay")
     blocks(cluster, volume, "write", 4)
     before = updates()
     cluster[SECOND].kill()
     writes = head.begin(scatter, 120)
-    head.run("until grep -q ' 400$' /sys/block/md*/inflight; do sleep 0.1; done")
+    head.run("until grep -q ' 400$' /sys/block/md[!5]*/inflight; do sleep 0.1; done")
     writes.result()
     print(f"{(count := updates() - before)} superblock updates")
     assert 0 < count <= 20

@@ -85,6 +85,7 @@ class SetUpMultipath(DeviceAction, frozen=True):
     mask: tuple[Range, ...] = ()
     stops: tuple[LegName, ...] = ()
     """Other legs, whose I/O must fail before the mask takes effect."""
+    uncached: bool = False
 
     async def run(self, kernel: Kernel) -> None:
         dm, paths, size_bytes = kernel.dm, self.paths, self.size_bytes
@@ -97,7 +98,7 @@ class SetUpMultipath(DeviceAction, frozen=True):
             paths = (await dm.ensure_mask(MaskName.of(self.name), paths[0], self.mask, size_bytes),)
         for other in self.stops:
             await dm.replace_with_error(other.dm_name())
-        await dm.ensure_leg(self.name, paths, size_bytes)
+        await dm.ensure_leg(self.name, paths, size_bytes, self.uncached)
 
 
 class StopQueueing(DeviceAction, frozen=True):

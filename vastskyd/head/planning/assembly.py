@@ -40,6 +40,7 @@ from vastskyd.head.planning.leg_paths import (
     disconnect,
     has_other_mode,
     is_spare,
+    needs_other_adapter,
     new_paths,
     use_path,
 )
@@ -351,7 +352,10 @@ def _reach_legs(draft: Draft, segment: ObservedSegment, *, only_queueing: bool =
             continue  # it stays without queueing until md has removed it
         broken = failure is not None and failure.broken
         if not broken and (
-            seen is None or not seen.queues_io or seen.paths != (kernel_name(path.device),)
+            seen is None
+            or not seen.queues_io
+            or seen.paths != (kernel_name(path.device),)
+            or needs_other_adapter(leg, path, seen, observed)
         ):
             name = LegName(spec.id, segment.spec.index, leg.extent, spec.epoch)
             draft.actions.append(use_path(name, leg, path, observed))

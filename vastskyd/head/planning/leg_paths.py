@@ -22,6 +22,7 @@ from vastskyd.head.planning.actions import (
 from vastskyd.head.planning.observed import ObservedDevices, ObservedLeg, kernel_name
 from vastskyd.model.device_names import LegName, SplitName
 from vastskyd.model.ids import ExtentId
+from vastskyd.model.protocol import previous_release
 from vastskyd.model.state.desired_state import LegSpec, VolumeSpec
 from vastskyd.ports.transport import LegPath
 
@@ -86,7 +87,22 @@ def use_path(
     is_new = path.name.network >= 0 and path in observed.unused_paths
     if leg.reads_directly and is_new and extents:
         return SetUpMultipath(name, (path.device,), leg.length_bytes, split, extents[0])
-    return SetUpMultipath(name, (path.device,), leg.length_bytes)
+    return SetUpMultipath(name, (path.device,), leg.length_bytes, uncached=_is_uncached(leg, path))
+
+
+def _is_uncached(leg: LegSpec, path: LegPath) -> bool:
+    """Returns whether the disk's cache is disabled, as below all of the kernel's targets."""
+    return leg.uncached if path.name.network < 0 else not path.transport.flushes_writes
+
+
+def needs_other_adapter(
+    leg: LegSpec, path: LegPath, seen: ObservedLeg, observed: ObservedDevices
+) -> bool:
+    """Returns whether the leg must be set up again on the same path. That would end a mask, and
+    retry the requests of a failed path, so such a leg waits for its next path."""
+    hides_errors = seen.ignores_flush_errors and not _is_uncached(leg, path)
+    is_unsafe = hides_errors or previous_release.needs_adapter(seen.lacks_adapter)
+    return is_unsafe and observed.works(seen) and not (seen.masked or seen.suspended)
 
 
 def disconnect(path: LegPath, observed: ObservedDevices) -> Disconnect:

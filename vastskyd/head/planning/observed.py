@@ -30,7 +30,8 @@ from vastskyd.ports.transport import LegPath
 
 class ObservedLeg(msgspec.Struct, frozen=True):
     """A leg's multipath device. `paths` has the kernel names of its paths, `failed` those that
-    device-mapper no longer uses. `masked` are the ranges of the leg that its mask covers."""
+    device-mapper no longer uses. `masked` are the ranges of the leg that its mask covers. The
+    last two fields are those of MultipathStatus."""
 
     name: LegName
     device: str
@@ -40,6 +41,8 @@ class ObservedLeg(msgspec.Struct, frozen=True):
     size_bytes: int = 0
     suspended: bool = False
     masked: tuple[Range, ...] = ()
+    lacks_adapter: bool = False
+    ignores_flush_errors: bool = False
 
 
 class ObservedVolume(msgspec.Struct, frozen=True):

@@ -1,8 +1,8 @@
 """Finds arrays whose writes have to wait for the manager.
 
 A head needs the manager's consent to continue with fewer legs than a write quorum. dm-multipath
-queues writes until then. But md drops a leg at once if a local disk fails a write, so these writes
-have to be held on the array. A parity array needs no hold, since md itself refuses writes with
+queues writes until then. But md itself drops a masked leg that has no bad block log, so these
+writes have to be held on the array. A parity array needs no hold, since md refuses writes with
 too few legs, and detects a stale one at assembly.
 """
 

@@ -12,8 +12,6 @@ import errno
 import mmap
 import os
 
-from msgspec.structs import replace
-
 from vastskyd.kernel import sysfs
 from vastskyd.kernel.devicemapper import active_table, ioctl, tables
 from vastskyd.kernel.devicemapper.ioctl import Command, Target
@@ -27,14 +25,10 @@ from vastskyd.model.device_names import (
     LinkName,
     MirrorName,
 )
-from vastskyd.model.units import GIB, SECTOR_BYTES
+from vastskyd.model.units import SECTOR_BYTES
 
 PROBE = "vastskyd-alignment-probe"
 
-# Programs that scan the array find only zeros at both ends, so they never wait for queued I/O.
-_START_SECTORS = GIB // SECTOR_BYTES
-# raid0 cannot grow, so the array is larger than any volume.
-_ARRAY_SECTORS = 1 << 44
 _FILTERED = (LinkName, LegName, MirrorName, ChangeName)
 # The devices whose tables pass the requests of programs on to a link or a segment.
 _USERS = tuple(f"{UUID_PREFIX}{kind}-" for kind in ("VOLUME", "BASE", "CIPHER", "SPACE"))
@@ -99,22 +93,10 @@ def ensure_entry(device: str) -> str:
 
 
 def _filtered(row: Target) -> Target:
-    """Flushes bypass the array, because md reports a failed one as successful (md_flush_request).
-    dm-delay takes three devices: for reads, writes and flushes."""
     below = _device_of(row)
-    padding = _ensure_part(below, "padding", _padded(_whole(below)))
+    padding = _ensure_part(below, "padding", tables.padded(_whole(below)))
     array = sysfs.device_number(f"/dev/{filter_arrays.ensure(sysfs.kernel_name(padding))}")
-    checked = f"{array} {_START_SECTORS + int(row.parameters.split()[1])} 0"
-    return replace(row, kind="delay", parameters=f"{checked} {checked} {row.parameters} 0")
-
-
-def _padded(row: Target) -> tuple[Target, ...]:
-    end = _START_SECTORS + row.length_sectors
-    return (
-        Target(0, _START_SECTORS, "zero", ""),
-        replace(row, start_sectors=_START_SECTORS),
-        Target(end, _ARRAY_SECTORS - end, "zero", ""),
-    )
+    return tables.through(array, row)
 
 
 def _whole(kernel_name: str) -> Target:

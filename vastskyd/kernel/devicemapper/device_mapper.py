@@ -17,6 +17,7 @@ from vastskyd.kernel.bad_sectors.search import SectorSearch
 from vastskyd.kernel.call_client import Calls
 from vastskyd.kernel.devicemapper import (
     active_table,
+    adapters,
     alignment,
     copies,
     ioctl,
@@ -29,8 +30,10 @@ from vastskyd.kernel.devicemapper import (
 )
 from vastskyd.kernel.devicemapper.ioctl import Command, Flag
 from vastskyd.model.device_names import (
+    ADAPTER_NAME_PREFIX,
     FILTER_UUID_PREFIX,
     UUID_PREFIX,
+    AdapterName,
     BaseName,
     ChangeName,
     LegName,
@@ -88,8 +91,10 @@ class LinuxDeviceMapper:
             await links.wait(name, device, uuid)
         return device
 
-    async def ensure_leg(self, name: MultipathName, paths: tuple[str, ...], size_bytes: int) -> str:
-        act = partial(legs.ensure, name, paths, size_bytes)
+    async def ensure_leg(
+        self, name: MultipathName, paths: tuple[str, ...], size_bytes: int, uncached: bool = False
+    ) -> str:
+        act = partial(legs.ensure, name, paths, size_bytes, uncached)
         return await self.change(name.dm_name(), "set up", act)
 
     async def ensure_split(self, name: SplitName, reads: str, writes: str, size_bytes: int) -> str:
@@ -320,7 +325,8 @@ def _refuse_discards(device: str) -> None:
 
 def _swap_for_error(name: str) -> None:
     size_bytes = tables.size_bytes(active_table.read(name))
-    active_table.swap(name, tables.error(size_bytes), ioctl.INTERNAL)
+    with adapters.releasing(name):
+        active_table.swap(name, tables.error(size_bytes), ioctl.INTERNAL)
 
 
 def _flush(name: str) -> bool:
@@ -382,6 +388,9 @@ def _remove(name: str) -> None:
     fail_path). So the device is suspended with a flush first, and queued I/O fails before that."""
     alignment.remove_filter(name)
     answer = ioctl.call(Command.DEV_STATUS, name)
+    if answer.open_count:
+        adapters.discard_above(f"dm-{answer.minor}")
+        answer = ioctl.call(Command.DEV_STATUS, name)
     quiet = answer.open_count == 0 and bool(answer.flags & Flag.ACTIVE_PRESENT)
     if quiet:
         if LegName.parse(answer.uuid) or LinkName.parse(answer.uuid):
@@ -389,7 +398,8 @@ def _remove(name: str) -> None:
                 legs.fail_if_no_path(name)
         ioctl.call(Command.DEV_SUSPEND, name, flags=Flag.SUSPEND | Flag.SKIP_LOCKFS)
     try:
-        ioctl.call(Command.DEV_REMOVE, name, udev=ioctl.INTERNAL)
+        with adapters.releasing(name):
+            ioctl.call(Command.DEV_REMOVE, name, udev=ioctl.INTERNAL)
     except OSError:
         if quiet:
             ioctl.call(Command.DEV_SUSPEND, name, udev=ioctl.udev_flags(answer.uuid))
@@ -404,7 +414,10 @@ def _devices(uuids: Collection[str] | None) -> tuple[DmDevice, ...]:
 
 
 def _listed(uuid_prefix: str) -> list[DmDevice | None]:
-    return [_device(*each) for each in ioctl.list_devices([uuid_prefix])]
+    found = ioctl.list_devices([uuid_prefix])
+    parts = {(name, minor) for name, minor in found if name.startswith(ADAPTER_NAME_PREFIX)}
+    adapters.collect(f"dm-{minor}" for _, minor in parts)
+    return [_device(*each) for each in found - parts]
 
 
 def _by_uuid(uuid: str) -> list[DmDevice | None]:
@@ -433,7 +446,8 @@ def _device(name: str, minor: int, answer: ioctl.Answer | None = None) -> DmDevi
         open_count = 1
         uuid = sysfs.attribute(f"{sysfs.BLOCK}/dm-{minor}/dm/uuid") or ""
         suspended = sysfs.attribute(f"{sysfs.BLOCK}/dm-{minor}/dm/suspended") == "1"
-    if not uuid.startswith(UUID_PREFIX) or uuid.startswith(FILTER_UUID_PREFIX):
+    is_hidden = uuid.startswith(FILTER_UUID_PREFIX) or AdapterName.parse(uuid)
+    if is_hidden or not uuid.startswith(UUID_PREFIX):
         return None
     kernel_name = f"dm-{minor}"
     directory = f"{sysfs.BLOCK}/{kernel_name}"
@@ -444,7 +458,7 @@ def _device(name: str, minor: int, answer: ioctl.Answer | None = None) -> DmDevi
         device=f"/dev/{kernel_name}",
         size_bytes=sysfs.size_bytes(directory),
         open_count=open_count,
-        slaves=wrecks.without_loops(alignment.slaves(kernel_name)),
+        slaves=wrecks.without_loops(adapters.hidden(alignment.slaves(kernel_name))),
         suspended=suspended,
         named=not links.has(name) or links.is_made(name, f"/dev/{kernel_name}"),
         misses_flushes=is_below_use and active_table.misses_flushes(kernel_name),

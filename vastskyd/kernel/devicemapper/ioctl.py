@@ -48,6 +48,7 @@ class Command(IntEnum):
     DEV_SUSPEND = 6  # without Flag.SUSPEND: resume
     DEV_STATUS = 7
     TABLE_LOAD = 9
+    TABLE_CLEAR = 10
     TABLE_STATUS = 12
     TARGET_MESSAGE = 14
     DEV_ARM_POLL = 16

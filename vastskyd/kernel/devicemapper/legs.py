@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from vastskyd.kernel import sysfs
-from vastskyd.kernel.devicemapper import active_table, ioctl, tables
+from vastskyd.kernel.devicemapper import active_table, adapters, ioctl, tables
 from vastskyd.kernel.devicemapper.ioctl import Command, Flag
 from vastskyd.model.device_names import LegName, LinkName, MultipathName, SplitName
 from vastskyd.ports.devicemapper import MultipathStatus, PathCondition
@@ -16,11 +16,15 @@ from vastskyd.ports.devicemapper import MultipathStatus, PathCondition
 _set_ups: dict[str, int] = {}
 
 
-def ensure(name: MultipathName, paths: tuple[str, ...], size_bytes: int) -> str:
+def ensure(
+    name: MultipathName, paths: tuple[str, ...], size_bytes: int, uncached: bool = False
+) -> str:
     table = tables.leg(tuple(sysfs.device_number(path) for path in paths), size_bytes)
-    below = paths[0] if isinstance(name, LinkName) else ""
-    with _changing(name.dm_name()):
-        return active_table.ensure(name.dm_name(), name.dm_uuid(), table, ioctl.INTERNAL, below)
+    dm_name, uuid = name.dm_name(), name.dm_uuid()
+    with _changing(dm_name):
+        if isinstance(name, LinkName):
+            return active_table.ensure(dm_name, uuid, table, ioctl.INTERNAL, paths[0])
+        return adapters.ensure_user(dm_name, uuid, table, uncached)
 
 
 @contextmanager
@@ -35,18 +39,21 @@ def _changing(dm_name: str) -> Iterator[None]:
 def forget(dm_name: str) -> None:
     """Drops what is remembered about a removed device."""
     _set_ups.pop(dm_name, None)
+    adapters.forget(dm_name)
 
 
 def ensure_split(name: SplitName, reads: str, writes: str, size_bytes: int) -> str:
     table = tables.split(sysfs.device_number(reads), sysfs.device_number(writes), size_bytes)
-    return active_table.ensure(name.dm_name(), name.dm_uuid(), table, ioctl.INTERNAL)
+    with adapters.lock(name.dm_name()):
+        return adapters.ensure_user(name.dm_name(), name.dm_uuid(), table)
 
 
 def end_split(name: SplitName) -> None:
-    table = active_table.read_own(name.dm_name(), name.dm_uuid())
-    writes = table[0].parameters.split()[3]
-    ended = tables.split(writes, writes, tables.size_bytes(table))
-    active_table.swap(name.dm_name(), ended, ioctl.INTERNAL)
+    with adapters.lock(name.dm_name()), adapters.releasing(name.dm_name()):
+        table = active_table.read_own(name.dm_name(), name.dm_uuid())
+        writes = table[0].parameters.split()[3]
+        ended = tables.split(writes, writes, tables.size_bytes(table))
+        active_table.swap(name.dm_name(), ended, ioctl.INTERNAL)
 
 
 def status(name: MultipathName) -> MultipathStatus:
@@ -62,8 +69,11 @@ def status(name: MultipathName) -> MultipathStatus:
         or number % 2 == 1
         or _set_ups.get(dm_name, 0) != number
     )
-    paths = tuple((sysfs.number_name(path), state) for path, state in _conditions(name))
-    return MultipathStatus(paths, queues_io)
+    conditions = dict(_conditions(name))
+    paths = tuple((sysfs.number_name(adapters.path_of(n)), conditions[n]) for n in conditions)
+    if isinstance(name, LinkName):
+        return MultipathStatus(paths, queues_io)
+    return MultipathStatus(paths, queues_io, *adapters.describe(conditions))
 
 
 def _is_suspended(dm_name: str) -> bool:
@@ -101,13 +111,15 @@ def set_paths(name: MultipathName, wanted: PathCondition) -> None:
     verb = "fail_path" if wanted is PathCondition.FAILED else "reinstate_path"
     for number, state in _conditions(name):
         if state is not wanted:
+            if wanted is PathCondition.ACTIVE:
+                adapters.renew((number,))
             _send(name.dm_name(), f"{verb} {number}")
 
 
 def park(name: MultipathName) -> None:
     table = active_table.read_own(name.dm_name(), name.dm_uuid())
     if (leg := tables.read_leg(table)) is not None and leg.paths:
-        with _changing(name.dm_name()):
+        with adapters.releasing(name.dm_name()), _changing(name.dm_name()):
             active_table.swap(
                 name.dm_name(), tables.parked(tables.size_bytes(table)), ioctl.INTERNAL
             )

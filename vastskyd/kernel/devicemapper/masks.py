@@ -1,6 +1,6 @@
 """Sets up the mask of a leg: a device that turns reads of known bad sectors into media errors.
 
-NBD and many disks report a bad sector as EIO, which dm-multipath retries for ever. It passes on the
+NBD and adapters report a bad sector as EIO, which dm-multipath retries for ever. It passes on the
 EILSEQ of dm-integrity (include/linux/blk_types.h, blk_path_error). A write to a masked range gets
 EIO, so it is held until the mask is gone: a mask never hides newer data.
 
@@ -8,7 +8,7 @@ These functions run in the threads of the call worker.
 """
 
 from vastskyd.kernel import sysfs
-from vastskyd.kernel.devicemapper import active_table, ioctl, memory_loops, tables
+from vastskyd.kernel.devicemapper import active_table, adapters, ioctl, memory_loops, tables
 from vastskyd.kernel.devicemapper.ioctl import Target
 from vastskyd.model.device_names import MASK_FILE, MaskName
 from vastskyd.model.ranges import Range, free_ranges, merged
@@ -27,7 +27,9 @@ def ensure(name: MaskName, path: str, ranges: tuple[Range, ...], size_bytes: int
         reads = part("reads", (Target(0, tables.sectors(_ROW_MAX_BYTES), "integrity", checked),))
     writes = part("writes", tables.error(_ROW_MAX_BYTES))
     path, reads, writes = map(sysfs.device_number, (path, reads, writes))
-    return part("top", _table(path, f"{reads} 0 0 {writes} 0 0 {path} 0 0", ranges, size_bytes))
+    table = _table(path, f"{reads} 0 0 {writes} 0 0 {path} 0 0", ranges, size_bytes)
+    with adapters.lock(name.dm_name()):
+        return adapters.ensure_user(name.dm_name(), name.dm_uuid(), table)
 
 
 def _table(path: str, delay: str, ranges: tuple[Range, ...], size_bytes: int) -> tuple[Target, ...]:

@@ -1,10 +1,11 @@
 """Builds device-mapper tables, and parses tables and status lines."""
 
 import msgspec
+from msgspec.structs import replace
 
 from vastskyd.kernel.devicemapper.ioctl import Target
 from vastskyd.model.errors import DeviceError
-from vastskyd.model.units import MD_DATA_OFFSET_BYTES, MIB, SECTOR_BYTES
+from vastskyd.model.units import GIB, MD_DATA_OFFSET_BYTES, MIB, SECTOR_BYTES
 from vastskyd.ports.devicemapper import PathCondition
 
 _MULTIPATH = "multipath"
@@ -12,6 +13,9 @@ _MIRROR = "mirror"
 _HOLD = "queue_if_no_path"
 # A log with this many regions fits into one 4 KiB block, which a disk writes atomically.
 _LOG_REGIONS_MAX = 24_000
+_PADDING_SECTORS = GIB // SECTOR_BYTES
+# raid0 cannot grow, so a padded device is larger than any volume.
+_PADDED_SECTORS = 1 << 44
 
 
 class LegTable(msgspec.Struct, frozen=True):
@@ -56,6 +60,35 @@ def leg(numbers: tuple[str, ...], size_bytes: int) -> tuple[Target, ...]:
     group = f"{selector} 0 {len(numbers)} 1 " + " ".join(f"{number} 1" for number in numbers)
     parameters = f"3 {_HOLD} queue_mode bio 0 1 1 {group}"
     return (Target(0, sectors(size_bytes), _MULTIPATH, parameters),)
+
+
+def guard(number: str, size_bytes: int) -> tuple[Target, ...]:
+    """Returns a multipath table that fails I/O with EIO once its path has failed."""
+    parameters = f"2 queue_mode bio 0 1 1 round-robin 0 1 1 {number} 1"
+    return (Target(0, sectors(size_bytes), _MULTIPATH, parameters),)
+
+
+def padded(row: Target) -> tuple[Target, ...]:
+    """Returns the table of an array's member with this content. Programs that scan the array find
+    only zeros at both ends, so they never wait for the content, or recognize it."""
+    end = _PADDING_SECTORS + row.length_sectors
+    return (
+        Target(0, _PADDING_SECTORS, "zero", ""),
+        replace(row, start_sectors=_PADDING_SECTORS),
+        Target(end, _PADDED_SECTORS - end, "zero", ""),
+    )
+
+
+def through(array: str, row: Target, *, with_flushes: bool = False) -> Target:
+    """Returns a linear target that reaches its device through an array with a `padded` member.
+
+    Flushes normally bypass the array, because md reports a failed one as successful
+    (md_flush_request). dm-delay takes three devices: for reads, writes and flushes.
+    """
+    place = f"{array} {_PADDING_SECTORS + int(row.parameters.split()[1])}"
+    if with_flushes:
+        return replace(row, parameters=place)
+    return replace(row, kind="delay", parameters=f"{place} 0 {place} 0 {row.parameters} 0")
 
 
 def parked(size_bytes: int) -> tuple[Target, ...]:

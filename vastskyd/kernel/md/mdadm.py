@@ -32,6 +32,7 @@ _FROM = 1024
 PLAIN_OFFSET = 1 << 15
 PARITY_OFFSET = 1 << 16
 FILTER_OFFSET = 1 << 17
+ADAPTER_OFFSET = 500_000  # 56-vastsky.rules knows these arrays by their first digit
 _END = 1 << 20  # MINORBITS in include/linux/kdev_t.h
 _BEFORE = range(128, 512)
 # Held in the call worker while the array of an alignment filter is incomplete.
@@ -133,6 +134,8 @@ def unmade() -> tuple[str, ...]:
 def _is_unmade(name: str) -> bool:
     md = attributes.directory(name)
     state = sysfs.attribute(md / "array_state")
+    if state == "clear" and is_adapter(name):
+        return True  # or it has just been stopped, which does no harm
     if state == "clear" and _number(name) >= _FROM + PLAIN_OFFSET:
         # A stopped array is also clear until it disappears, but has no version (drivers/md/md.c,
         # md_clean).
@@ -142,7 +145,12 @@ def _is_unmade(name: str) -> bool:
 
 def is_filter(name: str) -> bool:
     """Returns whether a kernel name is that of an alignment filter's array."""
-    return _number(name) >= _FROM + FILTER_OFFSET
+    return FILTER_OFFSET <= _number(name) - _FROM < ADAPTER_OFFSET
+
+
+def is_adapter(name: str) -> bool:
+    """Returns whether a kernel name is that of an adapter's array."""
+    return _number(name) >= _FROM + ADAPTER_OFFSET
 
 
 def _number(name: str) -> int:

@@ -208,7 +208,8 @@ def _of_shutdown(record: Record | None) -> tuple[JointStage, bool]:
 def _of_disk(record: Record | None) -> object:
     if not isinstance(record, Disk):
         return None
-    own_legs = record.integrity, record.sector_bytes, record.flush.keeps_cache, record.disk_class
+    cache = record.flush.keeps_cache, record.flush.is_fixed, record.file
+    own_legs = record.integrity, record.sector_bytes, cache, record.disk_class
     return record.node, record.state, record.drive, record.file, own_legs, record.flush.is_fast
 
 

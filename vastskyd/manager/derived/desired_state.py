@@ -10,7 +10,12 @@ from vastskyd.manager.rules.attachment.states import is_omitted
 from vastskyd.manager.rules.legs.migration import leg_to_drop
 from vastskyd.manager.rules.legs.redundancy import is_condemned
 from vastskyd.manager.state.access import seal
-from vastskyd.manager.state.caches import is_cached, is_looped_back, is_write_back
+from vastskyd.manager.state.caches import (
+    is_cached,
+    is_looped_back,
+    is_write_back,
+    needs_uncached_disk,
+)
 from vastskyd.manager.state.clones import has_readers
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.encryption import crypt_spec
@@ -79,13 +84,16 @@ def extent_spec(context: PlanningContext, disk: Disk, extent: Extent) -> ExtentS
     failed = leg is not None and leg.state is LegState.FAILED
     is_stale = failed or (leg is not None and leg.state is LegState.BEHIND)
     to, transport = None, Transport.NBD if leg is None else leg.transport
+    uncached = False
     if attachment and attachment.state is not AttachmentState.UNFENCED and not failed:
         to = attachment.head
         if to == disk.node and not in_pool:
-            if volume and segment and leg and is_looped_back(context, volume, segment, leg, disk):
+            if volume and segment and leg and is_looped_back(volume, segment, leg, disk):
                 transport = Transport.NBD
             else:
                 to = None
+                if volume and segment and leg:
+                    uncached = needs_uncached_disk(volume, segment, leg, disk)
     return ExtentSpec(
         id=extent.id,
         disk=extent.disk,
@@ -101,6 +109,7 @@ def extent_spec(context: PlanningContext, disk: Disk, extent: Extent) -> ExtentS
         transport=transport,
         sector_bytes=0 if volume is None else _target_sector_bytes(volume, transport),
         in_pool=in_pool,
+        uncached=uncached,
         accepted=extent.accepted,
         inspect=is_stale and attachment is not None and attachment.is_forcing,
         unwiped=_unwiped(extent, volume, segment, leg) if extent.wipe_first else (0, 0),
@@ -410,7 +419,7 @@ def _leg_spec(
     # A head reaches even its own pool through its export server. A program that writes to a volume
     # can be killed before the volume is removed, but another volume stacked on it cannot.
     own = node.id == head.id and source_volume(extent.disk) is None
-    local = own and not is_looped_back(context, volume, segment, leg, disk)
+    local = own and not is_looped_back(volume, segment, leg, disk)
     transport = Transport.NBD if own else leg.transport
     # Even a head that shuts down too must know it, because its programs may outlast that host.
     departing = _should_leave(node, segment, leg) and node.id != head.id
@@ -455,6 +464,7 @@ def _leg_spec(
         returned=returned and not disk.hung,
         offline=not (own or node_status.online or first_report_left_s(context, node.id)),
         booted_s=node.booted_s,
+        uncached=local and needs_uncached_disk(volume, segment, leg, disk),
     )
 
 

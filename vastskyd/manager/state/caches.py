@@ -50,8 +50,8 @@ def wants_cache(context: PlanningContext, volume: Volume) -> bool:
 
 
 def has_fast_disk(context: PlanningContext, leg: Leg) -> bool:
-    """Returns whether write-back would gain nothing on the leg's disk. A single host maps its disks
-    directly otherwise, and then does not notice failed flushes."""
+    """Returns whether write-back would gain nothing on the leg's disk. A single host would have to
+    disable its disks' caches otherwise."""
     is_single = context.records.the_cluster().copies_apart is FailureDomain.DISK
     if is_single or context.policy.write_back_on_fast_disks:
         return False
@@ -91,29 +91,33 @@ def is_write_back(context: PlanningContext, volume: Volume, segment: Segment, le
     return not (leg_obstacle(context, segment, leg) or use_obstacle(volume))
 
 
-def is_looped_back(
-    context: PlanningContext, volume: Volume, segment: Segment, leg: Leg, disk: Disk
-) -> bool:
+def is_looped_back(volume: Volume, segment: Segment, leg: Leg, disk: Disk) -> bool:
     """Returns whether a head reaches the leg through NBD even on its own disk.
 
     A parity leg must not cache writes, because md releases journal entries while it flushes the
     legs (drivers/md/raid5-cache.c, r5l_do_reclaim). Partitions and loop devices keep their cache.
-    A write-back leg needs NBD's errors: dm-multipath passes a disk's own on to md, which ignores
-    those of flushes. NBD also hides a disk's integrity profile, which md requires to be the same on
-    all legs (drivers/md/md.c, mddev_stack_new_rdev). A direct raid1 leg with a remote peer runs
-    without the disk's cache, which a partition cannot, and which is slow if flushes are.
+    A write-back leg needs NBD's errors: dm-multipath passes those of a disk's flushes on to md,
+    which ignores them. NBD also hides a disk's integrity profile, which md requires to be the same
+    on all legs (drivers/md/md.c, mddev_stack_new_rdev). A direct leg of an array runs without the
+    disk's cache, which some disks cannot, and which is slow if flushes are.
     """
     if is_cached(volume, segment) and leg in segment.legs:
         return True
-    change = segment.change
-    layout = change.layout if change and leg in change.legs else volume.layout_of(segment)
-    traits = LAYOUTS[layout]
-    if traits.needs_export or (traits.has_array and disk.integrity):
+    traits = LAYOUTS[_layout_of(volume, segment, leg)]
+    if traits.needs_export or (traits.has_array and (disk.integrity or disk.flush.is_fixed)):
         return True
     if traits.parity_legs:
         return bool(disk.drive or disk.file)
-    is_uncached = is_journal(segment.index) and not disk.drive
-    if is_uncached or not (disk.flush.keeps_cache and traits.has_array):
-        return False
-    peers = (context.records.disk_of(each.extent) for each in segment.all_legs())
-    return any(peer is None or peer.node != disk.node for peer in peers)
+    always_uncached = is_journal(segment.index) and not disk.drive
+    return traits.has_array and disk.flush.keeps_cache and not always_uncached
+
+
+def needs_uncached_disk(volume: Volume, segment: Segment, leg: Leg, disk: Disk) -> bool:
+    """Returns whether a head must disable its disk's cache if it maps the leg directly. A loop
+    device cannot do that, but its failed flushes fail the leg's path."""
+    return LAYOUTS[_layout_of(volume, segment, leg)].has_array and not disk.file
+
+
+def _layout_of(volume: Volume, segment: Segment, leg: Leg) -> Layout:
+    change = segment.change
+    return change.layout if change and leg in change.legs else volume.layout_of(segment)

@@ -14,6 +14,8 @@ class FlushProfile(SparseRecord):
     keeps_cache: bool = False
     """Even its own head uses the export server: it is a partition, or concurrent writes share its
     slow flushes."""
+    is_fixed: bool = False
+    """Its cache could not be disabled, so its own head uses the export server for all arrays."""
 
     @property
     def is_fast(self) -> bool:

@@ -50,3 +50,9 @@ def cannot_create_mount_point(has_marker: Callable[[str], bool]) -> bool:
     """Returns whether its steps have failed before the mount. They would fail forever, because
     they do not lift the immutable flag of /srv/vastsky."""
     return has_marker("problem") and not (has_marker("mounted") or has_marker("announced"))
+
+
+def needs_adapter(lacks_adapter: bool) -> bool:
+    """Its heads map paths without adapters. The devices above such a leg may also drop flushes,
+    which is the only use of `drops_flushes` and `misses_flushes`."""
+    return lacks_adapter

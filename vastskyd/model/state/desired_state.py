@@ -123,6 +123,8 @@ class ExtentSpec(SparseRecord):
     """The extent belongs to a clone and is stored in the thin pool of a volume attached to this
     host (clone_sources.py). That volume's head creates its device.
     """
+    uncached: bool = False
+    """This host's head is to map the extent into an array, so its disk must not cache writes."""
     unwiped: tuple[int, int] = (0, 0)
     """With `wipe_first`: the start and end, within the extent, of a range that needs no zeros."""
     accepted: int = 0
@@ -275,6 +277,8 @@ class LegSpec(SparseRecord):
     """Its host has no session with the manager, which therefore records none of its generations."""
     booted_s: PointInTime = 0.0
     """`Node.booted_s` of its host."""
+    uncached: bool = False
+    """The head maps it directly into an array, and so disables its disk's write cache."""
 
     @property
     def wants_write_back(self) -> bool:

@@ -234,6 +234,8 @@ class KernelState:
     Tasks run in the order of their registration.
     """
 
+    has_adapters = True  # in the legs that are set up from now on
+
     def __init__(self, host: str, boot_id: str, rng: random.Random, contents: Contents) -> None:
         self.host = host
         self.boot_id = boot_id

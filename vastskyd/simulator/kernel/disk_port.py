@@ -95,6 +95,8 @@ class FakeDisks(DirectAccess):
     async def turn_off_write_cache(self, path: str) -> None:
         async with self._door.step("disks.turn_off_write_cache"):
             media = self._usable(path).media
+            if media.cache is not None and media.has_fixed_cache:
+                raise DeviceError(f"{path} has a volatile write cache that cannot be disabled")
             if media.cache is not None:
                 media.cache.flush()
                 media.cache, media.disabled_cache = None, media.cache

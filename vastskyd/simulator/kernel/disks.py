@@ -78,7 +78,7 @@ class FakeMedia:
     `sector_bytes`, `rotational` and `integrity` are as in ports.BlockDevice. `zero_bytes_s` is the
     wipe rate, `zeroed_bytes` counts what was wiped, and `idle_delay_s` is how long requests at idle
     priority are held back. `flush_s` is the result of measuring a flush. `disabled_cache` is the
-    cache that vastskyd has turned off.
+    cache that vastskyd has turned off, which a disk that `has_fixed_cache` refuses.
     """
 
     serial: str
@@ -117,6 +117,7 @@ class FakeMedia:
     fua: bool = False
     below_swap: frozenset[str] = frozenset()
     disabled_cache: WriteCache | None = None
+    has_fixed_cache: bool = False
 
     @property
     def takes_time(self) -> bool:

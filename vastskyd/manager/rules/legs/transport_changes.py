@@ -88,7 +88,7 @@ def is_leaving_loopback(context: PlanningContext, volume: Volume) -> bool:
     It may only once the manager has confirmed that the leg's export is gone."""
     on = volume.attachment
     return on is not None and any(
-        status.exported_to == on.head and not is_looped_back(context, volume, segment, leg, disk)
+        status.exported_to == on.head and not is_looped_back(volume, segment, leg, disk)
         for segment in volume.active_segments()
         for leg in segment.legs
         if (disk := context.records.disk_of(leg.extent)) and disk.node == on.head

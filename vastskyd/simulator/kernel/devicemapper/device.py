@@ -135,8 +135,9 @@ class DmBlock(Block):
         self.table = table
         self.size_bytes = size_bytes
         self._shown = None
-        is_thin = isinstance(table, ThinTable)
-        self._has_cache = is_thin or any(block.has_cache() for block in self.below())
+        is_adapted = isinstance(table, MultipathTable) and table.adapter is not None
+        has_own = is_adapted or isinstance(table, ThinTable)
+        self._has_cache = has_own or any(block.has_cache() for block in self.below())
         for block in self.below():
             block.open(self.label)
         for block in old:
@@ -223,7 +224,7 @@ class DmBlock(Block):
             try:
                 if not isinstance(path, NbdBlock):
                     await self.kernel.latency()
-                return await through_path(path, bio)
+                return await (table.adapter.submit if table.adapter else through_path)(path, bio)
             except MediumError:
                 raise
             except IoError:

@@ -45,6 +45,7 @@ from vastskyd.simulator.kernel.blocks import (
 from vastskyd.simulator.kernel.devicemapper.device import DmBlock, ErrorTable, Table
 from vastskyd.simulator.kernel.devicemapper.mirror import FakeMirror
 from vastskyd.simulator.kernel.devicemapper.tables import (
+    Adapter,
     LinearTable,
     MaskTable,
     MultipathTable,
@@ -61,6 +62,12 @@ _NO_LEG = MultipathStatus((), queues_io=False)
 
 
 LINK_TIMEOUT_S = 10.0
+
+
+def _is_on_loop_device(path: Block) -> bool:
+    if isinstance(path, DiskBlock):
+        return bool(path.media.file)
+    return isinstance(path, DmBlock) and any(map(_is_on_loop_device, path.below()))
 
 
 class FakeDm:
@@ -160,7 +167,9 @@ class FakeDm:
                 swap = self._swap(block, SplitTable(block.table.ranges[-1:]), block.size_bytes)
                 await self._kernel.call(f"end {key}", swap, CALL_TIMEOUT_S, exclusive_key=key)
 
-    async def ensure_leg(self, name: MultipathName, paths: tuple[str, ...], size_bytes: int) -> str:
+    async def ensure_leg(
+        self, name: MultipathName, paths: tuple[str, ...], size_bytes: int, uncached: bool = False
+    ) -> str:
         async with self._door.step("dm.ensure_leg"):
             blocks = tuple(self._kernel.find(path) for path in paths)
             if not blocks:
@@ -169,9 +178,9 @@ class FakeDm:
                 if below.size_bytes < size_bytes:  # an unconnected NBD device has no size
                     raise DeviceError(f"{name.dm_name()}: {below.name} is too small")
             block = self._own(name.dm_name(), name.dm_uuid())
-            if block is not None and self._same_leg(block, blocks, size_bytes):
+            table = MultipathTable(blocks, self._adapter(name, blocks, uncached))
+            if block is not None and self._keeps_table(block, table, size_bytes):
                 return block.path
-            table = MultipathTable(blocks)
             if block is None or not isinstance(block.table, MultipathTable):
                 return self._ensure(name.dm_name(), name.dm_uuid(), table, size_bytes)
             what = f"set up {name.dm_name()}"
@@ -184,16 +193,24 @@ class FakeDm:
         await block.suspend()
         block.load(table, size_bytes)
 
-    @staticmethod
-    def _same_leg(block: DmBlock, paths: tuple[Block, ...], size_bytes: int) -> bool:
-        """Returns whether the table is unchanged.
+    def _adapter(
+        self, name: MultipathName, paths: tuple[Block, ...], uncached: bool
+    ) -> Adapter | None:
+        if not (isinstance(name, LegName) and self._kernel.has_adapters):
+            return None
+        return Adapter(uncached and not any(map(_is_on_loop_device, paths)))
 
-        It is then not reloaded, and failed paths stay failed.
-        """
+    @staticmethod
+    def _keeps_table(block: DmBlock, new: MultipathTable, size_bytes: int) -> bool:
+        """Returns whether the table stays, and with it its failed paths. Its adapter changes."""
         table = block.table
-        same = isinstance(table, MultipathTable) and table.queues_io and table.paths == paths
-        same = same and not FakeDm._needs_reload(block)
-        return same and block.size_bytes == size_bytes and not block.suspended
+        if not (isinstance(table, MultipathTable) and table.queues_io and table.paths == new.paths):
+            return False
+        if FakeDm._needs_reload(block) or block.size_bytes != size_bytes or block.suspended:
+            return False
+        if table.adapter and new.adapter:
+            table.adapter = new.adapter
+        return table.adapter == new.adapter
 
     def supports_masks(self) -> bool:
         return self._kernel.has_dm_integrity
@@ -231,7 +248,8 @@ class FakeDm:
 
     def _leg_status(self, name: MultipathName) -> MultipathStatus:
         table = self._leg(name).table
-        return table.status() if isinstance(table, MultipathTable) else _NO_LEG
+        is_leg = isinstance(name, LegName) and self._kernel.has_adapters
+        return table.status(is_leg=is_leg) if isinstance(table, MultipathTable) else _NO_LEG
 
     async def leg_statuses(self, names: Collection[MultipathName]) -> dict[str, MultipathStatus]:
         found = {}
