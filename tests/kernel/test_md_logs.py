@@ -1,6 +1,5 @@
 """Tests the bad block log on a leg's image, and how md's attributes show it."""
 
-import errno
 import itertools
 from pathlib import Path
 from unittest.mock import Mock
@@ -9,8 +8,6 @@ import pytest
 
 from tests.kernel.device_fixtures import CAPTURED
 from vastskyd.kernel import direct_io, sysfs
-from vastskyd.kernel.devicemapper import active_table
-from vastskyd.kernel.devicemapper.ioctl import Target
 from vastskyd.kernel.md import (
     attributes,
     bad_blocks,
@@ -19,7 +16,7 @@ from vastskyd.kernel.md import (
     stored_log,
     superblock,
 )
-from vastskyd.model.device_names import LegName, MaskName
+from vastskyd.model.device_names import LegName
 from vastskyd.model.errors import DeviceError
 from vastskyd.model.ids import ExtentId, VolumeId
 from vastskyd.model.ondisk.sector_digests import digests_of, listed_ranges
@@ -155,18 +152,8 @@ def test_markers_spare_the_rest_of_a_block(leg: bytearray) -> None:
 
 
 @pytest.fixture(autouse=True)
-def tables(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> dict[str, list[Target]]:
-    """Replaces sysfs, and returns the tables of device-mapper."""
-    found: dict[str, list[Target]] = {}
-
-    def read(name: str, _: str) -> list[Target]:
-        if name not in found:
-            raise OSError(errno.ENXIO, name)
-        return found[name]
-
+def empty_sysfs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sysfs, "BLOCK", tmp_path)
-    monkeypatch.setattr(active_table, "read_own", read)
-    return found
 
 
 def leg_name(member: str) -> LegName:
@@ -186,47 +173,9 @@ def show(**members: tuple[str, str]) -> None:
         (sysfs.BLOCK / file).write_text(text)
 
 
-@pytest.mark.parametrize(
-    ("state", "own", "other", "expected"),
-    [
-        ("in_sync,write_error,want_replacement", "9000 8", "", "faulty"),
-        ("in_sync,write_error,want_replacement", "9000 8", "9000 8", "in-sync"),
-        ("in_sync,write_error,want_replacement", "9000 8", "9900 8", "in-sync"),
-        ("in_sync,write_error", "9000 8", "", "in-sync"),
-        ("faulty,in_sync,blocked", "9000 8", "", "in-sync"),
-        ("faulty,in_sync,blocked,write_error,want_replacement", "9000 8", "", "faulty"),
-    ],
-)
-def test_a_write_error_fails_a_dispensable_leg(
-    state: str, own: str, other: str, expected: str
-) -> None:
-    show(a=(state, own), b=("in_sync", other))
-    assert attributes.members_of("md1") == {"a": expected, "b": "in-sync"}
-
-
-def test_a_journals_leg_fails_before_the_other_has_answered() -> None:
-    refused = ("in_sync,write_error,want_replacement", "")
-    for other, segment, expected in (
-        (("in_sync", ""), 5000, "faulty"),
-        (("in_sync", ""), 0, "in-sync"),
-        (refused, 5000, "in-sync"),
-    ):
-        show(a=refused, b=other)
-        name = LegName(VOLUME, segment, ExtentId("a" * 16), 1)
-        (sysfs.BLOCK / "a/dm/uuid").write_text(name.dm_uuid())
-        assert attributes.members_of("md1") == {"a": expected, "b": "in-sync"}
-
-
-@pytest.mark.parametrize(
-    ("state", "masked", "expected"),
-    [("in_sync", 9900, "in-sync"), ("in_sync", 9000, "faulty"), ("spare", 9900, "faulty")],
-)
-def test_a_leg_is_needed_for_a_block_that_the_other_masks(
-    tables: dict[str, list[Target]], state: str, masked: int, expected: str
-) -> None:
-    show(a=(f"{state},write_error,want_replacement", "9000 8"), b=("in_sync", ""))
-    tables[MaskName.of(leg_name("b")).dm_name()] = [Target(masked, 8, "delay", "")]
-    assert attributes.members_of("md1") == {"a": expected, "b": "in-sync"}
+def test_a_leg_stays_in_sync_while_md_stores_its_log() -> None:
+    show(a=("faulty,in_sync,blocked", "9000 8"), b=("in_sync", ""))
+    assert attributes.members_of("md1") == {"a": "in-sync", "b": "in-sync"}
 
 
 def test_only_sectors_that_stay_logged_stay_listed(leg: bytearray) -> None:

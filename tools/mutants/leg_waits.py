@@ -62,13 +62,6 @@ MUTANTS = (
         _MANY + "network_cut[24-4-14]",
     ),
     mutant(
-        "wait-reread-cut",
-        "a slow bad sector breaks a parity array over NVMe/TCP",
-        _WAIT,
-        ("if is_reread else", "if False else"),
-        "tests/sim/test_slow_errors.py::test_a_read_costs_no_leg[nvme-raid5]",
-    ),
-    mutant(
         "wait-address-ignored",
         "sessions to a silent address are cut only as they stall",
         _WAIT,

@@ -69,13 +69,6 @@ MUTANTS = (
         _LOST + "a_protected_target_ends_up_complete[True]",
     ),
     mutant(
-        "sectors-mask-ignored",
-        "a write error drops the only good copy of a masked block",
-        "vastskyd/kernel/md/attributes.py",
-        ("(*masked, *log)", "log"),
-        _LOGS + "a_leg_is_needed_for_a_block_that_the_other_masks",
-    ),
-    mutant(
         "sectors-skipped-unnoticed",
         "a leg counts as in sync although md has left an area out",
         "vastskyd/head/planning/leg_faults.py",
@@ -160,13 +153,6 @@ MUTANTS = (
         "vastskyd/kernel/md/bad_blocks.py",
         ("(_PAGE_LOG_AT, mmap.PAGESIZE)", "(_PAGE_LOG_AT, BLOCK_BYTES)"),
         "tests/kernel/test_md_large_pages.py::test_no_entry_is_cut_off",
-    ),
-    mutant(
-        "sectors-refused-unnoticed",
-        "a leg stays in sync although it has refused a write",
-        "vastskyd/kernel/md/attributes.py",
-        ("in refusing if", "in () if"),
-        _LOGS + "a_write_error_fails_a_dispensable_leg",
     ),
     mutant(
         "sectors-stay-damaged",

@@ -107,11 +107,6 @@ class _Attempt:
                 await self._rewrite_readable()
         segment.cursor = at if piece else 0
         await self._rewrite_readable()
-        # No write was refused. Until then, md's flag protects Linux 6.12, which fails the array if
-        # a write fails in a logged block (block/badblocks.c, _badblocks_set).
-        array, members = segment.blocks.array, segment.blocks.refusing()
-        if array and members and self._unavailable.isdisjoint(segment.blocks.logs):
-            await self._owner.md.store_bad_blocks(array.device, members)
 
     async def _examine(self, piece: Piece) -> int:
         """Notes from where the piece can be read, and returns how far it was examined."""

@@ -16,7 +16,6 @@ import msgspec
 from vastskyd.head.planning.leg_needs import other_legs
 from vastskyd.model.cluster.disks import BUSY_REQUESTS_S
 from vastskyd.model.cluster.parity import is_journal
-from vastskyd.model.cluster.records import Transport
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.state.desired_state import LegSpec, SegmentSpec
 from vastskyd.ports.transport import REQUEST_TIMEOUT_S, LegPath
@@ -53,8 +52,6 @@ class Stall(msgspec.Struct, frozen=True):
     """A scrub waits for the disk."""
     is_serial: bool = False
     """A write consists of several requests in a row, as with parity."""
-    passes_errors: bool = False
-    """md gets the transport's media errors directly, so an answer may have been one."""
 
     def lasts(self, length_s: float) -> bool:
         return self.at_s - self.since_s + _MARGIN_S >= length_s
@@ -212,5 +209,4 @@ class Backlogs:
             is_blamed=each.blamed_s >= each.since_s,
             is_scrubbed=each.disk in self._scrubbed,
             is_serial=segment is None or segment.parity is not None or is_journal(segment.index),
-            passes_errors=each.path.transport is Transport.NVME,
         )

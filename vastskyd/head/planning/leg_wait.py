@@ -364,11 +364,7 @@ def _spared_until_s(facts: Facts, stall: Stall, first_s: float, timeouts: Timeou
     if facts.disk_searched_s >= stall.sent_s:
         return stall.lost_s + min(2 * timeouts.leg_s, RETRIES_MAX_S)
     if min(stall.answered_s, stall.sent_s) > first_s:
-        # A parity array repeats a failed read, and no search shows that.
-        is_reread = (
-            stall.passes_errors and stall.is_serial and stall.sent_s < first_s + 2 * timeouts.leg_s
-        )
-        return stall.lost_s + min(timeouts.leg_s, RETRIES_MAX_S) if is_reread else NEVER
+        return NEVER
     return first_s + min(timeouts.leg_s * (2 if stall.is_scrubbed else 1), RETRIES_MAX_S)
 
 

@@ -153,17 +153,6 @@ class BadBlocks:
         whole = ((leg,) for leg in self.logs if leg not in logging)
         return Piece(start, end, masked, False, logging, tuple(g for g in whole if g in held))
 
-    def refusing(self) -> tuple[str, ...]:
-        """Returns the members whose write errors md may forget. The manager must know of them, or
-        a restarted vastskyd would conclude that they have missed no write."""
-        array, recorded = self.array, self.volume.holders
-        if array is None or not self.may_write:
-            return ()
-        if recorded is not None and self.holders not in recorded:
-            return ()
-        names = array.write_errors - array.protected
-        return tuple(sorted(name for name in names if array.members[name] is MemberState.IN_SYNC))
-
 
 def ranges_of(parts: Iterable[Part]) -> tuple[Range, ...]:
     return merged((at, at + len(content)) for at, content in parts)

@@ -4,7 +4,6 @@ Unlike these attributes, /proc/mdstat and `mdadm -D` can hang while a leg queues
 6.12).
 """
 
-import errno
 import mmap
 import os
 from collections.abc import Iterable
@@ -14,12 +13,12 @@ from pathlib import Path
 import msgspec
 
 from vastskyd.kernel import sysfs
-from vastskyd.kernel.devicemapper import ioctl, masks
+from vastskyd.kernel.devicemapper import ioctl
 from vastskyd.kernel.md import bitmap, windows
 from vastskyd.kernel.sysfs import first_number
 from vastskyd.model import device_names
-from vastskyd.model.cluster.parity import Parity, array_number, is_journal
-from vastskyd.model.device_names import LegName, MaskName
+from vastskyd.model.cluster.parity import Parity, array_number
+from vastskyd.model.device_names import LegName
 from vastskyd.model.ranges import Range, without_ranges
 from vastskyd.model.units import MD_DATA_OFFSET_BYTES, SECTOR_BYTES
 from vastskyd.ports.md import CheckStatus, MdArray, MemberState
@@ -300,16 +299,8 @@ def resync_pending(array_directory: Path) -> bool:
 
 
 def members_of(kernel_name: str) -> dict[str, MemberState]:
-    """Returns the state of each leg, by its kernel name.
-
-    With a bad block log, md keeps a leg after a write error (drivers/md/raid1.c,
-    narrow_write_error). Such a leg counts as failed if an in-sync leg has all its blocks, and more.
-
-    md fails a journal's leg only once the others have answered that write. If one of them holds it,
-    that one must stay, or the journal would fail. So the first counts as failed at once, even on
-    kernels whose retry of the write might succeed.
-    """
-    found, refusing = {}, []
+    """Returns the state of each leg, by its kernel name."""
+    found = {}
     devices = members(kernel_name)
     legs = tuple(device for device in devices if not device.startswith("md"))  # not the journal
     for device in legs:
@@ -317,37 +308,7 @@ def members_of(kernel_name: str) -> dict[str, MemberState]:
         state, slot = sysfs.attribute(f"{member}/state"), sysfs.attribute(f"{member}/slot")
         if state is not None and slot is not None:  # otherwise it has just left
             found[device] = member_state(state, slot, parity=legs != devices)
-            refusing += [device] if _REFUSED.issubset(state.split(",")) else []
-    for device in (each for each in refusing if found[each] is not MemberState.FAULTY):
-        whole = [name for name in found if found[name] is MemberState.IN_SYNC]
-        yields = set(whole).difference(refusing) and _is_of_journal(device)
-        if yields or _is_superseded(kernel_name, device, whole):
-            found[device] = MemberState.FAULTY
     return found
-
-
-def _is_of_journal(member: str) -> bool:
-    leg = _leg([member])
-    return leg is not None and is_journal(leg.segment)
-
-
-def _is_superseded(array: str, member: str, whole: list[str]) -> bool:
-    own = logged(array, member)
-    for other in (name for name in whole if name != member and own):
-        # A mask is removed once its blocks are logged, so it is read first.
-        masked = _masked(other) if member in whole else ()
-        if (log := logged(array, other)) != own and not without_ranges((*masked, *log), own):
-            return True
-    return False
-
-
-def _masked(member: str) -> tuple[Range, ...]:
-    try:
-        return masks.masked_ranges(MaskName.of(leg)) if (leg := _leg([member])) else ()
-    except OSError as error:
-        if error.errno != errno.ENXIO:
-            raise
-        return ()
 
 
 def _with_flags(found: MdArray, array: str) -> MdArray:

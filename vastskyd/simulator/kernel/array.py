@@ -217,9 +217,6 @@ class FakeArray(Block):
     def _write_failed(self, member: Member, bio: Bio, error: IoError) -> None:
         self.fault(member)
 
-    def shown_state(self, member: Member) -> MemberState:
-        return member.state
-
     async def _send(self, members: list[Member], bio: Bio) -> list[Member]:
         return await self._to_all(members, lambda _: bio)
 

@@ -206,7 +206,7 @@ class FakeMd:
         async with self._door.step("md.add"):
             array, block = self._array(device), self._kernel.find(leg)
             member = _member(array, block)
-            if member is not None and array.shown_state(member) is MemberState.FAULTY:
+            if member is not None and member.state is MemberState.FAULTY:
                 await self._remove(array, member)
             elif member is not None:
                 return
@@ -289,8 +289,6 @@ class FakeMd:
         Like the kernel, it first waits for all I/O in flight on the array, on any leg
         (drivers/md/md.c: rdev_attr_store, mddev_suspend).
         """
-        if array.shown_state(member) is not member.state:
-            await array.locked(partial(array.fault_but_last, member))
         loop = asyncio.get_running_loop()
         deadline_s = loop.time() + BUSY_TIMEOUT_S
         while member in array.members:
@@ -511,7 +509,7 @@ def _describe(array: FakeArray) -> MdArray:
     return MdArray(
         device=array.path,
         uuid=array.uuid,
-        members={m.block.name: array.shown_state(m) for m in array.members},
+        members={m.block.name: m.state for m in array.members},
         running=array.running,
         raid_devices=array.copies,
         read_only=not array.writable,

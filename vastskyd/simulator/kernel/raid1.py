@@ -12,7 +12,7 @@ from contextlib import suppress
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.device_names import parse_array_uuid
 from vastskyd.model.ondisk.sector_digests import Digests, digests_of, within
-from vastskyd.model.ranges import Range, merged, without_ranges
+from vastskyd.model.ranges import Range, merged
 from vastskyd.model.units import GRAIN_BYTES, SECTOR_BYTES
 from vastskyd.ports.md import LOST_MARKER, MemberState, Part
 from vastskyd.simulator.kernel.array import DATA_GRAIN, FakeArray
@@ -26,7 +26,6 @@ from vastskyd.simulator.kernel.blocks import (
     Op,
     pieces,
 )
-from vastskyd.simulator.kernel.devicemapper.tables import MaskTable
 
 BITMAP_GRAIN = 1
 _MARKER = LOST_MARKER.ljust(SECTOR_BYTES, b"\xff")
@@ -42,11 +41,6 @@ def bad_ranges(member: Member) -> tuple[Range, ...]:
 
 def _marker(kernel: KernelState) -> int:
     return kernel.contents.number(_MARKER * (GRAIN_BYTES // SECTOR_BYTES))
-
-
-def _masked(member: Member) -> tuple[Range, ...]:
-    tables = (getattr(path, "table", None) for path in member.block.below())
-    return next((table.masked for table in tables if isinstance(table, MaskTable)), ())
 
 
 def _listed(kernel: KernelState, leg: LegSuper | Member) -> dict[int, bytes]:
@@ -98,8 +92,7 @@ class Raid1Array(FakeArray):
         self._swept_s = -math.inf
         self._sweeps: asyncio.Task[None] | None = None
         self._turn = 0
-        self._is_journal = is_journal(parse_array_uuid(uuid)[1])
-        self.has_log = kernel.logs_bad_blocks and not self._is_journal
+        self.has_log = kernel.logs_bad_blocks and not is_journal(parse_array_uuid(uuid)[1])
 
     @property
     def has_usable_log(self) -> bool:
@@ -129,13 +122,6 @@ class Raid1Array(FakeArray):
                 member.bad -= {grain}
         return written
 
-    async def _error_of(self, member: Member, bio: Bio) -> IoError | None:
-        """md flags a leg before the others have answered (raid1_end_write_request)."""
-        error = await super()._error_of(member, bio)
-        if error and self._is_journal and bio.op is Op.WRITE:
-            member.refused = True
-        return error
-
     def _write_failed(self, member: Member, bio: Bio, error: IoError) -> None:
         """Logs the block, and keeps the leg (drivers/md/raid1.c, narrow_write_error). After other
         errors, md could not write the leg's superblock either."""
@@ -147,17 +133,6 @@ class Raid1Array(FakeArray):
             if (grain not in member.bad or repeats_entries) and self._log([member], grain):
                 return
         self.fault(member)
-
-    def shown_state(self, member: Member) -> MemberState:
-        """A leg with a write error may count as failed, as in kernel/md/attributes.py."""
-        if member.refused and self._is_journal and not all(m.refused for m in self.in_sync()):
-            return MemberState.FAULTY
-        if member.refused and member.protected:
-            for other in (each for each in self.in_sync() if each.bad < member.bad):
-                masked = _masked(other) if member.state is MemberState.IN_SYNC else ()
-                if not without_ranges(masked, bad_ranges(member)):
-                    return MemberState.FAULTY
-        return member.state
 
     async def rewrite(self, parts: tuple[Part, ...]) -> None:
         """Does what kernel/md/rewrites.py does. A part of a grain cannot clear its entry."""
