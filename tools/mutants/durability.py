@@ -43,7 +43,7 @@ MUTANTS = (
     mutant(
         "swap-through-own-server",
         "a head swaps through its own export server",
-        "vastskyd/storage/enrolled_disks.py",
+        "vastskyd/storage/flush_profile.py",
         (" and not block.below_swap", ""),
         "tests/sim/test_slow_flushes.py::test_swap_on_a_volume_maps_own_legs_directly",
     ),
@@ -90,7 +90,7 @@ MUTANTS = (
     mutant(
         "partition-mapped-directly",
         "md ignores the failed flushes of a head's own partition",
-        "vastskyd/storage/enrolled_disks.py",
+        "vastskyd/storage/flush_profile.py",
         ("needs_export = block.partition or ", "needs_export = "),
         "tests/sim/test_slow_flushes.py::test_own_disk_keeps_its_cache_and_loses_no_write",
     ),

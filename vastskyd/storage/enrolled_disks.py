@@ -47,6 +47,7 @@ from vastskyd.ports.host import Clock
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 from vastskyd.storage.disk_identity import DiskIdentity, is_unchanged
 from vastskyd.storage.extent_metadata import with_lineage
+from vastskyd.storage.flush_profile import flush_profile
 from vastskyd.storage.latency_monitor import LatencyMonitor
 from vastskyd.storage.smart_monitor import SmartMonitor
 
@@ -103,15 +104,7 @@ class EnrolledDisk:
 
     @property
     def flush(self) -> FlushProfile:
-        """The kernel merges the flushes of durable writes only without FUA (block/blk-flush.c).
-        Disabling a partition's cache would also slow down the other users of its disk. Swap must
-        not wait for a local export server, which needs memory to complete a write."""
-        measured, block = self.description.flush, self.block
-        slow = measured.slow and block.has_cache
-        needs_export = block.partition or (slow and not (block.fua or block.file))
-        keeps_cache = needs_export and block.has_cache and not block.below_swap
-        fixed = self.has_fixed_cache and not block.file
-        return msgspec.structs.replace(measured, slow=slow, keeps_cache=keeps_cache, is_fixed=fixed)
+        return flush_profile(self.description.flush, self.block, self.has_fixed_cache)
 
 
 class EnrolledDisks:
