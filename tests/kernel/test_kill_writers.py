@@ -91,6 +91,15 @@ MAPPED_RING = (
     "ring = new_ring()[0]; register(fd := os.open(path, os.O_WRONLY), ring);"
     " kept = mmap.mmap(ring, 4096); os.closerange(3, 256); serve()"
 )
+SECOND_RING = MAPPED_RING.replace("serve()", "new_ring(); serve()")
+# The child keeps the mapping of its parent's ring, and ends with the parent.
+FORKED_RING = """
+ring = new_ring()[0]; register(fd := os.open(path, os.O_WRONLY), ring); os.close(fd)
+kept = mmap.mmap(ring, 4096)
+if not os.fork():
+    libc.prctl(1, 9); os.closerange(3, 256); print("ready", flush=True); libc.pause()
+sys.stdin.readline()
+"""
 LONG_PATH = """
 os.chdir(os.path.dirname(path))
 for _ in range(20):
@@ -381,6 +390,7 @@ DOUBTS = {
     "descriptor in a socket": ("true", IN_TRANSIT, "$D", "", "an unknown user of /dev/loop"),
     "file in an io_uring": (EXT4, REGISTER, VOLUME, "umount --lazy volume", "with io_uring"),
     "io_uring without a descriptor": (EXT4, MAPPED_RING, VOLUME, "", processes.LOCKED),
+    "such an io_uring beside another": (EXT4, SECOND_RING, VOLUME, "", processes.LOCKED),
     "namesake of the upper directory": (
         f"mkdir volume/upper; {EXT4}; {ABOVE}", WRITE, TOP, "umount -l volume", f"writes to {TOP}"
     ),
@@ -440,6 +450,14 @@ def test_a_busy_ring_of_another_file_system_blocks_nothing_for_long(site):
     bystander = site.start(BUSY_RING, "/mnt/other/file")
     block_until(lambda: site.fence() == "killed 0", "the ring has answered")
     assert ask(bystander) == "alive"
+
+
+def test_an_inherited_mapping_of_a_ring_is_a_doubt_only_if_the_ring_writes(site):
+    site.sh(f"{EXT4}; touch other/file")
+    site.start(FORKED_RING, "/mnt/other/file")
+    assert site.fence(change="stacks.file_systems.shut_down = id") == "killed 0"
+    site.start(FORKED_RING, VOLUME)
+    assert processes.LOCKED in site.fence()
 
 
 @pytest.mark.parametrize(

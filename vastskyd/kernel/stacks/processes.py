@@ -6,6 +6,7 @@ import os
 import platform
 import re
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path, PurePath
 from typing import NamedTuple
@@ -48,8 +49,9 @@ class User:
     writes: bool = False
     devices: dict[str, list[Descriptor]] = field(default_factory=dict)
     """Its descriptors of each device, by number. There are none if the device is only mapped."""
-    has_ring: bool = False
-    maps_ring: bool = False
+    open_rings: set[int] = field(default_factory=set)
+    mapped_rings: set[int] = field(default_factory=set)
+    """The inode numbers of its io_urings. Only a descriptor shows the files of one."""
     doubt: str = ""
     """Why it may write to the stack through a file that cannot be traced."""
 
@@ -65,7 +67,14 @@ class User:
 def users(stack: Stack) -> list[User]:
     """Returns the processes that use the stack, or have a `doubt`."""
     search = _Search(stack)
-    found = (search.examine(pid) for pid in process_ids() if not _is_kernel_thread(pid))
+    found = [search.examine(pid) for pid in process_ids() if not _is_kernel_thread(pid)]
+    # A child keeps the mappings of its parent's rings, even if it closes their descriptors.
+    harmless = {ring for e in found if not (e.writes or e.doubt) for ring in e.open_rings}
+    for user in found:
+        if stack.file_systems and user.mapped_rings - user.open_rings - harmless:
+            user.doubt = user.doubt or LOCKED
+        if user.uses or user.doubt:
+            user.name = sysfs.attribute(PROC / str(user.pid) / "comm") or "a program"
     return [user for user in found if user.uses or user.doubt]
 
 
@@ -128,17 +137,14 @@ class _Search:
             user.uses |= any(self._stack.has(locate(thread / link)) for link in ("cwd", "root"))
             if not user.writes:
                 self._add_mappings(user, thread)
-        if user.maps_ring and not user.has_ring and self._stack.file_systems:
-            user.doubt = user.doubt or LOCKED  # a registered ring needs no descriptor
-        if user.uses or user.doubt:
-            user.name = sysfs.attribute(PROC / str(pid) / "comm") or "a program"
         return user
 
     def _add_descriptors(self, user: User, thread: Path) -> None:
         targets = dict(_targets(thread))
         for name, target in targets.items():
             if target == rings.RING:
-                user.has_ring = True
+                with suppress(FileNotFoundError):  # closed in the meantime
+                    user.open_rings.add((thread / "fd" / name).stat().st_ino)
                 self._add_registered(user, thread, name, set(targets.values()))
             # The target of a file is its path; that of a socket is "socket:[812]".
             file = locate(thread / "fd" / name) if target.startswith("/") else None
@@ -190,7 +196,8 @@ class _Search:
             return
         for line in filter(self._is_of_interest, text.split("\n")):
             fields = line.split(maxsplit=5)
-            user.maps_ring |= fields[5] == rings.RING
+            if fields[5] == rings.RING:
+                user.mapped_rings.add(int(fields[4]))
             major, _, minor = fields[3].partition(":")
             number, writes = f"{int(major, 16)}:{int(minor, 16)}", fields[1][1::2] == "ws"
             # For a mapped device, the number is that of the file system that contains its name.
