@@ -19,11 +19,13 @@ from tests.requirements import require_program
 from tests.transports.served.namespace import namespace
 from tests.waiting import HANG_LIMIT_S, block_until
 from vastskyd.kernel import kill_writers
+from vastskyd.kernel.devicemapper import memory_loops
 from vastskyd.kernel.devicemapper.device_mapper import LinuxDeviceMapper
 from vastskyd.kernel.file_location import locate
 from vastskyd.kernel.stacks import processes, rings, servers
 from vastskyd.kernel.stacks.probes import probe
 from vastskyd.kernel.stacks.stack import Stack
+from vastskyd.model.device_names import WRECK_FILE
 from vastskyd.model.errors import DeviceError, UnstoppableError
 from vastskyd.model.units import MIB
 from vastskyd.ports.devicemapper import AtRisk
@@ -458,6 +460,13 @@ def test_an_inherited_mapping_of_a_ring_is_a_doubt_only_if_the_ring_writes(site)
     assert site.fence(change="stacks.file_systems.shut_down = id") == "killed 0"
     site.start(FORKED_RING, VOLUME)
     assert processes.LOCKED in site.fence()
+
+
+def test_the_loop_device_of_a_wreck_is_not_stored_on_the_root_of_a_container(site):
+    site.sh(EXT4)
+    site.start("os.unshare(os.CLONE_NEWNS); os.chroot(path); serve()", "/mnt/volume")
+    with nobody_looks_for_one(), memory_loops.zeros(WRECK_FILE, MIB):
+        assert ask(searcher(site), "Stack([os.path.basename(path)]).backed_loops") == "{}"
 
 
 @pytest.mark.parametrize(

@@ -120,9 +120,10 @@ class Stack:
                 yield name
 
     def _has_path(self, loop: str, backing: FileLocation) -> bool:
-        if not backing.file_system.startswith("0:"):
-            return False
         path = _backing_path(loop)
+        # A file in memory, as below a mask or a wreck, looks like a deleted one in the root.
+        if not backing.file_system.startswith("0:") or path.startswith("/memfd:"):
+            return False
         pids = [pid for pid, mounts in self.mounts.items() if mounts]
         if path.endswith(" (deleted)"):
             return any(self.has(resolve(os.path.dirname(path), pid)) for pid in pids)
