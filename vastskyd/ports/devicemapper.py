@@ -266,8 +266,9 @@ class DeviceMapper(Protocol):
 
     async def abandon(self, name: str) -> None:
         """Abandons a device that is still open. All its I/O fails from now on, including
-        flushes. Its name is freed, and its file systems are unmounted. A device named by
-        device_names.stale_device_name remains, and can be removed after its last user exits."""
+        flushes if the kernel has dm-flakey and loop devices. Its name is freed, and its file
+        systems are unmounted. A device named by device_names.stale_device_name remains, and can be
+        removed after its last user exits."""
 
     async def written_bytes(self, device: str) -> int:
         """Returns how much was written to /dev/dm-N since it was created."""

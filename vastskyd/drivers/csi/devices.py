@@ -87,7 +87,7 @@ class Devices:
         return {unescape(row[1]): row[0] for row in rows if ":/" in row[0] and row[0][0] != "/"}
 
     def is_fenced(self, path: Path) -> bool:
-        """Returns whether vastskyd has replaced the mounted device with an error target."""
+        """Returns whether vastskyd has abandoned the mounted device, whose I/O then fails."""
         if (mount := self.mount_at(path)) is None:
             return False
         device = f"block{mount.root}" if mount.kind == "devtmpfs" else f"dev/block/{mount.number}"
