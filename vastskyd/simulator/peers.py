@@ -179,6 +179,7 @@ class SimPeers:
         other, address = found
         with self._rivals.handshake(node), other._rivals.handshake(self.node):
             check_admission(self.node, other.admits, self.history, other.history)
+        self._levels.check(Peer(other.node, "", 1, "", other.level))
         answer = await other.asked(self.node, kind, msgspec.msgpack.encode(request))
         await asyncio.sleep(least_s)
         while self.by_address(node, (address,)) is None:

@@ -365,6 +365,7 @@ class BlockRecovery:
 
     async def _retry(self, segment: _Segment) -> None:
         async with self._attempts:
+            await self.masks.spare_log()
             await self._try(segment, segment.cursor, _EFFORT_S)
 
     async def retry_all(self, volume: VolumeId, index: int) -> None:

@@ -23,6 +23,7 @@ from vastskyd.model.device_names import MASK_PARTS, LegName, MaskName
 from vastskyd.model.errors import VastskyError
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.protocol.peer_requests import BadSectors, FindBadSectors
+from vastskyd.model.protocol.previous_release import searches_only_log
 from vastskyd.model.ranges import Range, difference, merged, total_bytes
 from vastskyd.model.state.desired_state import HeadDesiredState, LegSpec, SegmentSpec, VolumeSpec
 from vastskyd.model.state.reported_state import LegStatus, VolumeStatus
@@ -37,6 +38,10 @@ from vastskyd.ports.unexpected_errors import as_vastsky_error
 log = logging.getLogger(__name__)
 
 _DRAIN_POLL_S = 0.05
+# A search uses up the kernel's ten messages in five seconds (DEFAULT_RATELIMIT_BURST).
+_UNLOGGED_S = 5.5
+# The time for repeating the failed request after that, and the longest wait for such repetitions.
+_REPEAT_S, _SPARE_MAX_S = 2.0, 30.0
 # How long a leg that has stayed failed is not searched again, and a mask may take to appear.
 _AGAIN_S = 20.0
 # Masks do not help a leg that gets the same one this often, or this many, within _RECENT_S.
@@ -50,14 +55,16 @@ _REWRITE_S, _REWRITE_POLL_S = 30.0, 0.25
 @dataclass
 class _Search:
     """`found` awaits its mask until `expires_s`. Another search is futile before `again_s`.
-    `met` has the ranges of all its masks, of which writes have ended `rewritten`. `ended` are those
-    of a mask whose path has failed. `writing` waits for the `unconfirmed` writes, which have ended
-    a mask but may still fail. `is_outdated`: a masked block is readable again."""
+    `retry`: the error must be repeated. `met` has the ranges of all its masks, of which writes have
+    ended `rewritten`. `ended` are those of a mask whose path has failed. `writing` waits for the
+    `unconfirmed` writes, which have ended a mask but may still fail. `is_outdated`: a masked block
+    is readable again."""
 
-    task: asyncio.Task[tuple[Range, ...]] | None = None
+    task: asyncio.Task[tuple[Range, ...] | None] | None = None
     found: tuple[Range, ...] = ()
     expires_s: float = float("inf")
     again_s: float = 0.0
+    retry: bool = False
     is_outdated: bool = False
     recent: list[tuple[float, tuple[Range, ...]]] = field(default_factory=list)
     met: tuple[Range, ...] = ()
@@ -67,13 +74,15 @@ class _Search:
     ended: tuple[Range, ...] = ()
     reread: asyncio.Task[None] | None = None
 
-    def end(self, found: tuple[Range, ...], now_s: float) -> None:
+    def end(self, found: tuple[Range, ...] | None, now_s: float) -> None:
         self.recent = [each for each in self.recent if now_s - each[0] < _RECENT_S]
         repeats = sum(ranges == found for _, ranges in self.recent)
         if found and repeats < _REPEATS_MAX and len(self.recent) < _MASKS_MAX:
             self.recent.append((now_s, found))
             self.task, self.found, self.is_outdated = None, found, False
             self.met = merged((*self.met, *found))[:_MET_MAX]
+        elif found is None:
+            self.task, self.retry = None, True
         else:
             self.reset(now_s + _AGAIN_S)
 
@@ -90,6 +99,7 @@ class _Search:
     def reset(self, again_s: float = 0.0) -> None:
         if self.task is not None:
             self.task.cancel()
+        self.retry = False
         self.task, self.found, self.expires_s, self.again_s = None, (), float("inf"), again_s
 
 
@@ -105,6 +115,7 @@ class Masks:
         self._clock = clock
         self._changed = changed
         self._has_met = False
+        self._log_needed_until_s = 0.0
         self._possible: dict[ExtentId, tuple[_Search, LegSpec, LegName | None, LegPath]] = {}
         self._searches: dict[MaskName, _Search] = {}
         self._removals: dict[MaskName, asyncio.Task[None]] = {}
@@ -141,9 +152,20 @@ class Masks:
     def search(self, extent: ExtentId) -> None:
         """Starts a search that the last `look` has found possible."""
         search, leg, held, path = self._possible[extent]
+        masked_s = max(
+            (at_s for s in self._searches.values() for at_s, _ in s.recent), default=None
+        )
+        now_s = self._clock.monotonic_s()
+        quiet_s = 0.0 if masked_s is None or held is None else masked_s + _UNLOGGED_S - now_s
         search.stop_reading()
-        search.task = asyncio.create_task(self._search(search, leg, held, path))
+        search.task = asyncio.create_task(self._search(search, leg, held, path, quiet_s))
         search.task.add_done_callback(lambda _: self._changed(extent))
+
+    async def spare_log(self) -> None:
+        """Waits while a search needs the kernel's log, which other failing reads would use up."""
+        end_s = self._clock.monotonic_s() + _SPARE_MAX_S
+        while self._clock.monotonic_s() < min(end_s, self._log_needed_until_s):
+            await self._clock.sleep(_REPEAT_S)
 
     def lift(self, name: MaskName) -> None:
         """Removes a mask with a block that is readable again."""
@@ -202,7 +224,7 @@ class Masks:
             search.again_s = 0.0
         if now_s >= search.expires_s:
             search.reset(now_s + _AGAIN_S)
-        if search.task or search.found:
+        if search.task or search.found or search.retry:
             return Search.RUNNING if search.task else Search.FOUND
         if now_s < search.again_s:
             return Search.IN_VAIN
@@ -254,7 +276,7 @@ class Masks:
             search = self._searches.get(MaskName.of(name)) or _Search()
             seen = observed.leg(leg.extent, volume.epoch)
             ranges = seen.masked if seen and seen.masked else search.found
-            is_open = ranges or search.task
+            is_open = ranges or search.task or search.retry
             if not is_open or (step := _path_step(name, leg, plan, observed)) is None:
                 continue
             is_safe = may_mask(volume, segment, leg.extent, ranges, observed, failed)
@@ -266,6 +288,8 @@ class Masks:
                     plan = _instead(plan, step, step)
             elif search.task or _has_mask(plan) or MaskName.of(name) in self._removals:
                 plan = _instead(plan, step)
+            elif search.retry:
+                plan, search.retry = _instead(plan, step, replace(step, retry=True)), False
             elif is_safe and not (leg.wants_write_back and leg.endpoints):
                 search.expires_s = min(search.expires_s, self._clock.monotonic_s() + _AGAIN_S)
                 stops = tuple(each.name for each in returning)
@@ -276,9 +300,11 @@ class Masks:
         return plan
 
     async def _search(
-        self, search: _Search, leg: LegSpec, held: LegName | None, path: LegPath
-    ) -> tuple[Range, ...]:
-        count = sum(self._clock.monotonic_s() - at_s < _RECENT_S for at_s, _ in search.recent)
+        self, search: _Search, leg: LegSpec, held: LegName | None, path: LegPath, quiet_s: float
+    ) -> tuple[Range, ...] | None:
+        """Returns None, after `quiet_s`, if the kernel may have left the error out of its log."""
+        recent = search.recent
+        count = sum(self._clock.monotonic_s() - at_s < _RECENT_S for at_s, _ in recent)
         try:
             async with asyncio.timeout(SEARCH_TIMEOUT_S):
                 while held and not await self._kernel.dm.is_drained(held):
@@ -290,6 +316,13 @@ class Masks:
             what = f"search leg {leg.extent} for bad sectors"
             log.warning("%s: %s", what, as_vastsky_error(what, raised).message)
             return ()
+        is_stale = sum(ranges == found for _, ranges in recent) >= _REPEATS_MAX // 2
+        is_limited = searches_only_log(leg.node, self._peers.older())
+        if is_limited and (is_stale or not found) and quiet_s > 0:
+            end_s = self._clock.monotonic_s() + quiet_s + _REPEAT_S
+            self._log_needed_until_s = max(self._log_needed_until_s, end_s)
+            await self._clock.sleep(quiet_s)
+            return None
         if found := difference((0, leg.length_bytes), found[:MASK_RANGES_MAX], ()):
             what = f"{total_bytes(found)} unreadable bytes, the first at {found[0][0]}"
             log.warning("leg %s on %s has %s", leg.extent, leg.node, what)

@@ -86,6 +86,8 @@ class SetUpMultipath(DeviceAction, frozen=True):
     stops: tuple[LegName, ...] = ()
     """Other legs, whose I/O must fail before the mask takes effect."""
     uncached: bool = False
+    retry: bool = False
+    """Reinstates the path, even if the leg has it already."""
 
     async def run(self, kernel: Kernel) -> None:
         dm, paths, size_bytes = kernel.dm, self.paths, self.size_bytes
@@ -99,6 +101,8 @@ class SetUpMultipath(DeviceAction, frozen=True):
         for other in self.stops:
             await dm.replace_with_error(other.dm_name())
         await dm.ensure_leg(self.name, paths, size_bytes, self.uncached)
+        if self.retry:
+            await dm.retry_leg(self.name)
 
 
 class StopQueueing(DeviceAction, frozen=True):

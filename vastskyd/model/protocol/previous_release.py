@@ -36,6 +36,12 @@ def ignores_inspection(node: str, older: Container[str]) -> bool:
     return node in older
 
 
+def searches_only_log(node: str, older: Container[str]) -> bool:
+    """Returns whether the node is one of its hosts, which find bad sectors in the kernel's log.
+    Only these need `Masks.spare_log`, `_UNLOGGED_S` and `SetUpMultipath.retry`."""
+    return node in older
+
+
 def reverted_revision(reported: int, current: int) -> int:
     """Its hosts report no revision of a reverted leg, which it always prefers to a stale one."""
     return reported or current
