@@ -6,7 +6,7 @@ from collections import deque
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.fixtures.releases import run_previous
+from tests.sim.fixtures.releases import downgrade
 from tests.sim.fixtures.replicas import apart, replicas, unreadable
 from tests.sim.shapes import simulated
 from vastskyd.model.ranges import Range
@@ -14,14 +14,6 @@ from vastskyd.simulator.kernel.blocks import Bio
 from vastskyd.simulator.kernel.disks import DiskBlock
 
 STORAGE = ("s1", "s2", "s3")
-
-
-async def downgrade(cluster: SimCluster, monkeypatch: pytest.MonkeyPatch, *hosts: str) -> set[str]:
-    run_previous(monkeypatch, older := set(hosts))
-    for host in hosts:
-        cluster.world.kill_daemon(host)
-    await asyncio.sleep(10)
-    return older
 
 
 class FullLog(deque[Bio]):

@@ -6,6 +6,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from tests.sim.cluster import SimCluster, data_grain
+from tests.sim.fixtures.releases import downgrade
 from tests.sim.fixtures.replicas import Replica, apart, replaced, replicas, unreadable
 from tests.sim.shapes import simulated
 from vastskyd.head.bad_blocks.extent_reader import ExtentReader
@@ -62,6 +63,21 @@ async def test_a_returned_leg_shows_an_overwrite_after_a_crash(
         cluster.power_on(host)
     await asyncio.sleep(60)
     assert await unreadable(cluster, "h2") == (set() if is_overwritten else {BAD})
+
+
+@pytest.mark.parametrize("older", [("s3",), pytest.param((), marks=LONG)], ids=["mixed", "new"])
+@simulated(apart)
+async def test_no_head_of_the_previous_release_meets_a_list(
+    cluster: SimCluster, monkeypatch: pytest.MonkeyPatch, older: tuple[str, ...]
+) -> None:
+    """It would leave a sector listed that is overwritten and then lost again."""
+    await downgrade(cluster, monkeypatch, *older)
+    await lose_in_a_resync(cluster)
+    await cluster.until("it is in sync", 200, cluster.redundant)
+    blocks = cluster.world.hosts["h2"].kernel.blocks.values()
+    arrays = (each for each in blocks if isinstance(each, raid1.Raid1Array))
+    is_listed = any(member.listed for array in arrays for member in array.members)
+    assert is_listed == bool(cluster.state().minimum_level) == (not older)
 
 
 @pytest.mark.parametrize("step", [16, pytest.param(1, marks=LONG)])
@@ -151,3 +167,16 @@ async def test_the_leg_with_the_bad_sector_returns_with_its_copy(
     source.media.worn.clear()
     await cluster.do(requests.ScrubVolume(volume="v"))
     assert not await unreadable(cluster)
+
+
+@LONG
+@simulated(apart)
+async def test_a_listed_sector_that_goes_bad_does_not_prevent_an_attach(
+    cluster: SimCluster,
+) -> None:
+    _, returning = await lose_in_a_resync(cluster)
+    await cluster.until("it is in sync", 200, cluster.redundant)
+    await cluster.detach()
+    returning.damage(BAD)
+    await asyncio.wait_for(cluster.attach("v", "h1"), 15)
+    assert await unreadable(cluster) == {BAD}

@@ -212,6 +212,8 @@ class _Join:
         source = next((each for each in leg.segment.sources if each.extent == leg.extent), None)
         if source is None:
             raise NotFoundError("the manager has not allowed that yet")
+        if not leg.segment.lists_blocks:
+            return
         for start, end in pieces(without_ranges(leg.logged, listed_ranges(self._listed))):
             at = start
             while at < end and self._failing_s < _EFFORT_S:

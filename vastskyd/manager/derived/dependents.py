@@ -12,7 +12,7 @@ from vastskyd.model.clone_sources import source_volume
 from vastskyd.model.cluster.backups import BackupTask
 from vastskyd.model.cluster.disks import Disk, Extent, ExtentState
 from vastskyd.model.cluster.maintenance import JointStage, gives_up_legs, is_maintained, joint_stage
-from vastskyd.model.cluster.manager_records import Candidate, Retired
+from vastskyd.model.cluster.manager_records import Candidate, MinimumLevel, Retired
 from vastskyd.model.cluster.records import AttachmentState, Cluster, Node, Volume
 from vastskyd.model.cluster.uses import UseState
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
@@ -66,6 +66,8 @@ class Dependents:
                     self.nodes |= {each[0] for each in (before, after) if each is not None}
             case Candidate(node=node):
                 self.parts[node] = None
+            case MinimumLevel():
+                self.add_volumes(sorted(self._records.indexes.needs_sources))
             case Retired():  # any host may have a path to the disk
                 self.parts |= dict.fromkeys(self._records.nodes)
 

@@ -30,6 +30,7 @@ from vastskyd.manager.state.leg_status import (
 )
 from vastskyd.manager.state.node_status import was_exported
 from vastskyd.manager.state.pools import holds_pool, pool_segments, previous_versions
+from vastskyd.manager.state.upgrade import minimum_level
 from vastskyd.model.clone_sources import source_disk, source_volume
 from vastskyd.model.cluster.backups import RESTORE_PREFIX, SNAPSHOT_PREFIX
 from vastskyd.model.cluster.disks import Disk, DiskState, Extent, ExtentState
@@ -53,6 +54,8 @@ from vastskyd.model.cluster.volume_settings import settings_of
 from vastskyd.model.device_names import export_name
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
+from vastskyd.model.protocol.levels import LEVEL
+from vastskyd.model.protocol.previous_release import may_list_blocks
 from vastskyd.model.segment_layout import GUARD_BYTES
 from vastskyd.model.state.desired_state import (
     CloneExtentSpec,
@@ -383,6 +386,8 @@ def _segment_spec(
         undecided=scrub is not None and segment.undecided_bytes > 0,
         rewrite_parity=scrub is not None and scrub.rewrite_parity and has_parity,
         sources=sources_of(context.records, volume, segment) if volume.needs_sources else (),
+        lists_blocks=volume.needs_sources
+        and may_list_blocks(minimum_level(context.records) == LEVEL),
     )
 
 

@@ -36,6 +36,12 @@ def ignores_inspection(node: str, older: Container[str]) -> bool:
     return node in older
 
 
+def may_list_blocks(is_refused: bool) -> bool:
+    """Its heads leave a sector in a leg's list after its entry has gone. If the sector is lost
+    again, stale data passes for an overwrite. So digests are stored only once it is refused."""
+    return is_refused
+
+
 def searches_only_log(node: str, older: Container[str]) -> bool:
     """Returns whether the node is one of its hosts, which find bad sectors in the kernel's log.
     Only these need `Masks.spare_log`, `_UNLOGGED_S` and `SetUpMultipath.retry`."""

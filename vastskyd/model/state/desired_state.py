@@ -343,6 +343,8 @@ class SegmentSpec(SparseRecord):
     leg without the manager."""
     sources: tuple[ExtentSource, ...] = ()
     """With `Volume.needs_sources`: the legs in any state, and then the kept legs."""
+    lists_blocks: bool = False
+    """With `sources`: joining legs may get digests, by `previous_release.may_list_blocks`."""
 
     def all_legs(self) -> tuple[LegSpec, ...]:
         return self.legs if self.change is None else (*self.legs, *self.change.legs)

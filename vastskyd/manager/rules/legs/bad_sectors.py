@@ -8,6 +8,7 @@ from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.kept_legs import last_copy_disks, salvage_command
 from vastskyd.manager.state.leg_status import volume_status
 from vastskyd.manager.state.space.shortage import join_names
+from vastskyd.manager.state.upgrade import is_upgraded, require_this_release
 from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.keys import HEADER_BYTES
@@ -20,7 +21,7 @@ from vastskyd.model.cluster.lost_ranges import (
     LostRange,
     SegmentHolders,
 )
-from vastskyd.model.cluster.records import Layout, Segment, Volume
+from vastskyd.model.cluster.records import Layout, LegState, Segment, Volume
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ranges import Range, difference, merged, total_bytes
 from vastskyd.model.state.reported_state import (
@@ -47,6 +48,8 @@ def follow_bad_sectors(context: PlanningContext) -> None:
         if volume.lacks_blocks is not status.lacks_blocks and (is_complete or status.lacks_blocks):
             context.records.update(volume, lacks_blocks=status.lacks_blocks)
             volume = context.records.volumes[volume.id]
+        if volume.lacks_blocks and _awaits_leg(volume) and is_upgraded(context):
+            require_this_release(context)  # see previous_release.may_list_blocks
         is_first = bool(status.lost) and not volume.lost_ranges  # even if it is being detached
         if not (is_complete or is_first):
             continue
@@ -62,6 +65,14 @@ def follow_bad_sectors(context: PlanningContext) -> None:
         elif not lost:
             message = f"volume {volume.name} has no lost blocks any more"
             context.event(Severity.INFO, "data-recovered", volume.id, message)
+
+
+def _awaits_leg(volume: Volume) -> bool:
+    return any(
+        volume.layout_of(each) is Layout.RAID1
+        and each.in_state(LegState.BEHIND, LegState.REBUILDING)
+        for each in volume.active_segments()
+    )
 
 
 def _record_holders(context: PlanningContext, volume: Volume, status: VolumeStatus) -> Volume:
