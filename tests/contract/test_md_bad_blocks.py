@@ -25,7 +25,7 @@ from vastskyd.model.errors import DeviceError
 from vastskyd.model.ondisk.sector_digests import digests_of, overwritten
 from vastskyd.model.units import KIB, MD_DATA_OFFSET_BYTES
 from vastskyd.ports.devicemapper import LinearTarget
-from vastskyd.ports.md import MemberState
+from vastskyd.ports.md import LOST_MARKER, MemberState
 
 WHOLE = [MemberState.IN_SYNC] * 2
 
@@ -169,7 +169,7 @@ async def test_a_list_shows_an_overwrite_that_a_full_log_hides(stack: Stack) -> 
     assert await read(stack, FAR + 4096) is None
     listed = await md.listed_bad_blocks(stack.legs[member])
     content = await md.read_leg(stack.legs[member], FAR, 3 * len(BLOCK))
-    assert overwritten(listed, MD_DATA_OFFSET_BYTES + FAR, content) == at(FAR + 4096)
+    assert overwritten(listed, MD_DATA_OFFSET_BYTES + FAR, content, LOST_MARKER) == at(FAR + 4096)
 
 
 @pytest.mark.parametrize("guard", ["none", "marker", "list", "store"])

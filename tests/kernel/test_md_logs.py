@@ -86,6 +86,13 @@ def test_a_listed_sector_is_overwritten_once_its_digest_differs(leg: bytearray) 
     assert prepared(leg) == before[:-8] + entry(LOST + 99 * 8192 + 512, 1)
 
 
+def test_a_marker_that_arrives_after_the_list_is_no_overwrite(leg: bytearray) -> None:
+    """The join has stopped waiting for it."""
+    list_logged(leg, (LOST, LOST + 8192))
+    bad_blocks.write_markers("leg", ((LOST, LOST + 8192),))
+    assert prepared(leg) == entry(LOST, 16)
+
+
 def test_a_sector_that_is_logged_again_is_no_longer_listed(leg: bytearray) -> None:
     list_logged(leg, (LOST, LOST + 8192))
     leg[LOST] = 1

@@ -47,7 +47,7 @@ def with_overwrites(
     older, newer = _sectors(found.parts), defaultdict[int, set[bytes]](set)
     for listed, parts in legs:
         own = _sectors(parts := tuple(parts))
-        changed = (each for at, content in parts for each in overwritten(listed, at, content))
+        changed = (each for part in parts for each in overwritten(listed, *part, LOST_MARKER))
         sectors = {at for start, end in changed for at in range(start, end, SECTOR_BYTES)}
         blocks = {align_down(at, BLOCK_BYTES) for at in sectors}
         for at, content in own.items():

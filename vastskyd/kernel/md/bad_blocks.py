@@ -104,7 +104,7 @@ def _overwritten(
         for start, end in _pieces(without_ranges(listed_ranges(listed), changed), _PIECE_BYTES):
             with suppress(DeviceError, NotFoundError):
                 if time.monotonic() < end_s:
-                    new = overwritten(listed, start, _read_sectors(leg, start, end))
+                    new = overwritten(listed, start, _read_sectors(leg, start, end), LOST_MARKER)
                     changed += new
                     equal += _equal(legs, new)
     return merged(changed), merged(equal)

@@ -41,10 +41,12 @@ def within(listed: Digests, ranges: Iterable[Range]) -> Digests:
     return tuple(found)
 
 
-def overwritten(listed: Digests, at: int, content: bytes) -> tuple[Range, ...]:
+def overwritten(listed: Digests, at: int, content: bytes, marker: bytes) -> tuple[Range, ...]:
     """Returns the listed sectors that have other digests in `content`, which begins at `at`.
 
-    >>> overwritten(((512, digests_of(bytes(1024))),), 0, b"x" * 1024 + bytes(512))
+    A sector that begins with the `marker` does not count: a slow leg may get it after its list.
+
+    >>> overwritten(((512, digests_of(bytes(1024))),), 0, b"x" * 1024 + bytes(512), b"m")
     ((512, 1024),)
     """
     found = []
@@ -52,7 +54,7 @@ def overwritten(listed: Digests, at: int, content: bytes) -> tuple[Range, ...]:
         for position in range(0, len(run), DIGEST_BYTES):
             sector = start + position // DIGEST_BYTES * SECTOR_BYTES
             now = digests_of(content[sector - at : sector - at + SECTOR_BYTES])
-            if not run.startswith(now, position):
+            if not (run.startswith(now, position) or content.startswith(marker, sector - at)):
                 found.append((sector, sector + SECTOR_BYTES))
     return merged(found)
 

@@ -64,6 +64,7 @@ async def overwritten(legs: list[tuple[Block, LegSuper]]) -> frozenset[int]:
                 value = await leg.submit(read)
                 assert isinstance(value, int)
                 is_changed = digests_of(leg.kernel.contents.of(value)) != digests
+                is_changed &= value != _marker(leg.kernel)
                 if is_changed and {await block.submit(read) for block, _ in legs} == {value}:
                     found.add(grain)
     return frozenset(found)
