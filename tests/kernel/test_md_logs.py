@@ -195,6 +195,35 @@ def test_only_sectors_that_stay_logged_stay_listed(leg: bytearray) -> None:
     assert leg[bad_blocks.MARKED_AT :].startswith(bytes(512)), "its old copies stay usable"
 
 
+FULL = tuple((LOST + n * 2048, LOST + n * 2048 + 1024) for n in range(512))
+
+
+def list_and_fill(leg: bytearray) -> None:
+    """Scattered overwrites have split a listed range until the log is full."""
+    list_logged(leg, (LOST, LOST + MIB))
+    leg[LOG : LOG + 4096] = log_entries.encoded(FULL)
+
+
+def test_sectors_that_sysfs_cuts_off_stay_listed_for_a_salvage(
+    leg: bytearray, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """No assembly uses them, because nobody sees whether their entries go and return."""
+    monkeypatch.setattr("mmap.PAGESIZE", 4096)
+    list_and_fill(leg)
+    text = "".join(f"{start // 512} 1\n{start // 512 + 1} 1\n" for start, _ in FULL)
+    show(a=("in_sync", text[:4095]))
+    bad_blocks.store("md1")
+    assert listed_ranges(bad_blocks.read_list("leg")) == FULL
+    leg[FULL[-1][0]] = 1
+    assert log_entries.decoded(prepared(leg)) == FULL
+
+
+def test_all_entries_of_a_full_log_stay_listed(leg: bytearray) -> None:
+    list_and_fill(leg)
+    prepared(leg)
+    assert listed_ranges(bad_blocks.read_list("leg")) == FULL
+
+
 def test_a_leg_that_gets_no_log_is_reported(
     leg: bytearray, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -344,6 +344,13 @@ def logged(array: str, member: str) -> tuple[Range, ...]:
     return _parsed(sysfs.attribute(member_directory(array, member) / "bad_blocks") or "")
 
 
+def cut_off(array: str, member: str) -> tuple[Range, ...]:
+    """Returns the end of the leg, if sysfs has no space for its entries (badblocks_show)."""
+    text = sysfs.attribute(member_directory(array, member) / "bad_blocks") or ""
+    is_cut = len(text) >= mmap.PAGESIZE - len("\n\0")
+    return tuple((end, 1 << 63) for _, end in _parsed(text)[-1:] if is_cut)
+
+
 @lru_cache(_CACHE_SIZE)
 def _parsed(listed: str) -> tuple[Range, ...]:
     lines = (line.partition(" ") for line in listed.splitlines())

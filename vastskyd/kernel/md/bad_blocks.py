@@ -185,14 +185,23 @@ def store(array: str, release: tuple[str, ...] = ()) -> None:
             set_state(array, member, "-write_error")
             if member not in found.protected:
                 set_state(array, member, "-want_replacement")
-    logs = {member: attributes.logged(array, member) for member in attributes.in_sync(array)}
+    logs = {member: _perhaps_logged(array, member) for member in attributes.in_sync(array)}
     for member in islice(logs, 1):
         # No leg has this flag, but state_store writes all superblocks.
         set_state(array, member, "-failfast")
     for member, logged in logs.items():
         block = _read(leg := f"/dev/{member}", superblock.OFFSET_BYTES)
-        lists = _with_lists(leg, block, logged)
-        _narrow_lists(leg, lists, merged((*logged, *attributes.logged(array, member))))
+        _follow_log(array, member, _with_lists(leg, block, logged))
+
+
+def _perhaps_logged(array: str, member: str) -> tuple[Range, ...]:
+    return merged((*attributes.logged(array, member), *attributes.cut_off(array, member)))
+
+
+def _follow_log(array: str, member: str, found: _Leg) -> None:
+    """Entries that sysfs cuts off may go and return unseen, so only a salvage may rely on them."""
+    logged = merged((*found.logged, *_perhaps_logged(array, member)))
+    _narrow_lists(f"/dev/{member}", found, logged, attributes.cut_off(array, member))
 
 
 def mark(array: str, member: str, start: int) -> int | None:
@@ -221,7 +230,7 @@ def write_list(array: str, member: str, listed: Digests) -> None:
     block = _read(leg := f"/dev/{member}", superblock.OFFSET_BYTES)
     block_lists.write(leg, block, within(listed, attributes.logged(array, member)))
     # A write may have cleared an entry meanwhile, and `store` may have missed this list.
-    _narrow_lists(leg, _with_lists(leg, block, ()), attributes.logged(array, member))
+    _follow_log(array, member, _with_lists(leg, block, ()))
 
 
 def read_list(leg: str) -> Digests:

@@ -19,6 +19,7 @@ from vastskyd.model.units import MIB, align_up
 
 _MAGIC = b"VASTSKY LISTED  "
 _SCOPE_AT = MIB
+_ENTRIES_MAX_BYTES = BLOCK_BYTES - len(_MAGIC) - 16  # after the label, which ends with a UUID
 _DIGESTS_AT = _SCOPE_AT + 2 * BLOCK_BYTES
 # md's log covers at most 128 MiB, which needs half of this.
 _DIGESTS_MAX_BYTES = 2 * MIB
@@ -34,8 +35,12 @@ class Scope(NamedTuple):
     undisputed: tuple[Range, ...] = ()
 
     def narrowed(self, logged: tuple[Range, ...], disputed: tuple[Range, ...] = ()) -> "Scope":
+        """A full log has more entries than fit. `logged` then stays as it is, because a salvage
+        would undo the overwrites of omitted sectors."""
         undisputed = without_ranges(intersection(self.undisputed, logged), disputed)
-        return Scope(intersection(self.logged, logged), undisputed)
+        left = intersection(self.logged, logged)
+        fits = len(log_entries.encoded(left)) <= _ENTRIES_MAX_BYTES
+        return Scope(left if fits else self.logged, undisputed)
 
 
 def write(leg: str, block: bytes, listed: Digests) -> None:
