@@ -55,7 +55,9 @@ def test_rpmlint_finds_nothing(rpms: tuple[Path, ...]) -> None:
     found = [line for line in found if "client.noarch: W: package-with-huge-docs" not in line]
     # libvirt runs hooks only from /etc, and an executable %config file would be an error.
     hook = "vastsky-libvirt.noarch: W: non-conffile-in-etc /etc/libvirt/hooks/qemu.d/vastsky"
-    assert [line for line in found if line != hook] == []
+    # rpm would try to remove the directory while it is immutable, or still has mount points.
+    mounts = "vastskyd.noarch: W: tmpfile-not-in-filelist /srv/vastsky"
+    assert [line for line in found if line not in (hook, mounts)] == []
 
 
 def test_each_program_has_a_man_page(ours: dict[str, Package]) -> None:
