@@ -7,6 +7,7 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -195,6 +196,17 @@ async def test_unreadable_volume_is_not_formatted(tmp_path: Path) -> None:
     (tmp_path / "v").symlink_to("/proc/self/mem")  # address 0 is not mapped
     with pytest.raises(OSError, match="Input/output error"):
         await Devices(tmp_path).format("v", "ext4")
+
+
+@pytest.mark.parametrize("path", ["/", "/pvc-1", "/srv/docs"])
+@pytest.mark.parametrize(("host", "ip"), [("192.0.2.9", "192.0.2.9"), ("[fd00::9]", "fd00::9")])
+async def test_the_kernel_gets_only_the_ip_of_a_share(
+    tmp_path, monkeypatch, host, ip, path
+) -> None:
+    monkeypatch.setattr("vastskyd.drivers.csi.devices.run", run := AsyncMock())
+    await Devices(tmp_path).mount_share(f"{host}:{path}", tmp_path / "target", ())
+    *_, options, source, _ = run.call_args.args[0]
+    assert (options.split(",")[-1], source) == (f"addr={ip}", f"{host}:{path}")
 
 
 def test_man_page_lists_the_parameters() -> None:

@@ -155,7 +155,7 @@ class Devices:
         """Omits mount.nfs, because the driver's unit has no IP sockets. NFSv4 needs only the
         kernel's, which a worker creates (xs_tcp_setup_socket in net/sunrpc/xprtsock.c)."""
         os.makedirs(path, 0o750, exist_ok=True)
-        ip = source.removesuffix(":/").strip("[]")
+        ip = source.partition(":/")[0].strip("[]")
         options = ",".join(("_netdev", "vers=4.2", "hard", *flags, f"addr={ip}"))
         command = ("mount", "--internal-only", "-t", "nfs4", "-o", options, source, str(path))
         try:
