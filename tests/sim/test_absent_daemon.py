@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from tests.sim.cluster import TOGETHER, SimCluster
+from tests.sim.pair.site import paired
 from tests.sim.shapes import simulated
 from tests.sim.shares import new_share, served
 
@@ -38,3 +39,20 @@ async def test_an_address_that_no_other_head_can_get_stays(cluster, head, standb
     await cluster.do(new_share(head=head, standby=standby))
     cluster.world.kill_daemon(head, down_s=70)
     assert await holders(cluster, 90) == [(head,)]
+
+
+@paired()
+async def test_in_a_pair_only_the_standby_manager_withdraws_its_addresses(site) -> None:
+    """A stopped vastskyd is no reason for a takeover."""
+
+    def addresses(host: str) -> int:
+        return sum(each.reachable for each in site.world.hosts[host].kernel.steps.values())
+
+    await site.stop_daemon("n1", down_s=80)
+    await asyncio.sleep(75)
+    assert (addresses("n1"), addresses("n2")) == (1, 1)
+    await asyncio.sleep(10)
+    await site.await_health()
+    await site.stop_daemon("n2", down_s=100)
+    await asyncio.sleep(90)
+    assert (addresses("n1"), addresses("n2")) == (2, 0)

@@ -292,11 +292,12 @@ def volume_spec(
 
 
 def _may_fail_over(context: PlanningContext, volume: Volume, head: NodeId) -> bool:
-    """No volume fails over without the only manager's vastskyd."""
+    """No volume fails over without the only manager's vastskyd. A standby manager takes over only
+    from a host that is off."""
     if volume.serving is None or not volume.serving.address or {*volume.standby} <= {head}:
         return False
     cluster = context.records.the_cluster()
-    return bool(cluster.managers or cluster.standby_manager) or cluster.manager != head
+    return bool(cluster.managers) or cluster.manager != head
 
 
 def _followers_for_units(context: PlanningContext, volume: Volume) -> tuple[VolumeId, ...]:
