@@ -5,7 +5,7 @@ import pytest
 from tests.cli.conftest import Run
 from tests.dbus.fake_cluster import SERVED, FakeCluster
 from vastskyd.model.api import requests
-from vastskyd.model.errors import AddressInUseError
+from vastskyd.model.errors import AddressInUseError, ConflictError
 
 SERVE = ("volume", "serve", "data", "--address", "192.0.2.10/24")
 IN_USE = "192.0.2.10 is in use"
@@ -40,6 +40,24 @@ def test_a_person_is_asked(run: Run, cluster: FakeCluster, monkeypatch, typed, e
     assert f"{IN_USE}\nhint: choose another\nUse the address anyway?" in done.stderr
     assert checks == expected
     assert (done.exit_code == 0) == (typed == "y\n")
+
+
+@pytest.mark.usefixtures("terminal")
+def test_a_person_is_asked_during_an_upgrade(run: Run, cluster: FakeCluster, monkeypatch) -> None:
+    forward = cluster.forward
+
+    async def answer(request, *arguments, **options):
+        if not isinstance(request, requests.ServeVolume):
+            return await forward(request, *arguments, **options)
+        if request.force_address:
+            raise ConflictError("the option 'force_address' is new")
+        if request.check_address:
+            raise AddressInUseError(IN_USE)
+        return SERVED
+
+    monkeypatch.setattr(cluster, "forward", answer)
+    assert run(*SERVE, typed="\n").exit_code != 0
+    assert run(*SERVE, typed="y\n").exit_code == 0
 
 
 def test_a_script_needs_the_option(run: Run, cluster: FakeCluster, monkeypatch) -> None:

@@ -12,6 +12,7 @@ import pytest
 from tests.drivers.csi_client import FILES, MOUNT, SHARED, new_volume, request_for
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.csi import Driver, restoring, run_drivers
+from tests.sim.fixtures.releases import run_previous
 from tests.sim.shares import served, share_view
 from tests.sim.sharing import TWO_HOSTS
 from vastskyd.drivers.csi import arguments, packet_filter
@@ -153,6 +154,16 @@ def test_a_network_that_answers_for_all_addresses_needs_a_parameter(run: Run, la
         await driver.create("v", FILES, parameters=parameters | {"share-force-address": "true"})
         assert served(cluster, (await share_view(cluster, "v")).head, "v")
 
+    run(body, TWO_HOSTS)
+
+
+def test_a_forced_address_needs_no_upgrade_of_the_other_hosts(run: Run, monkeypatch) -> None:
+    async def body(cluster: SimCluster, driver: Driver, _: Driver) -> None:
+        answer(cluster, *range(100, 200))
+        await driver.create("v", FILES, parameters=CLASS | {"share-force-address": "true"})
+        assert served(cluster, (await share_view(cluster, "v")).head, "v")
+
+    run_previous(monkeypatch, {"h1"})
     run(body, TWO_HOSTS)
 
 

@@ -60,3 +60,15 @@ def test_a_share_is_exported_at_the_root_while_a_head_knows_no_path(monkeypatch)
 
     run_previous(monkeypatch, {"n3"})
     simulate(body, lambda: SimCluster(1, TOGETHER))
+
+
+def test_a_former_address_is_not_refused_while_nothing_could_override_that(monkeypatch) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(new_share())
+        await cluster.do(requests.DeleteShare(volume="docs"))
+        with pytest.raises(AddressInUseError):
+            await cluster.ask(new_share("next", check_address=True))
+        assert "has served NFS" in "".join((await cluster.ask(new_share("next"))).warnings)
+
+    run_previous(monkeypatch, {"n3"})
+    simulate(body, lambda: SimCluster(1, TOGETHER))

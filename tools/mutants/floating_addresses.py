@@ -52,7 +52,7 @@ MUTANTS = (
         "floating-former-clients",
         "a stale NFS mount reaches the next share at its address",
         "vastskyd/manager/features/shares/exports.py",
-        ("if force or not ip", "if True or not ip"),
+        ("if request.force_address or not ip", "if True or not ip"),
         "tests/sim/test_share_paths.py::test_an_export_at_the_root_does_not_take_a_former_address",
     ),
 )

@@ -80,14 +80,9 @@ class NewShare:
         answered: set[str] = set()
         for _ in range(_COLLISIONS_MAX):
             ip = self._free_address(taken | answered)
-            request = new(
-                address=f"{ip}/{self._addresses.prefix_length}",
-                nfs=self._nfs,
-                check_address=True,
-                force_address=self._is_forced,
-            )
+            address = f"{ip}/{self._addresses.prefix_length}"
             try:
-                return await self._host.ask(request, requests.JobStarted)
+                return await self._ask(partial(new, address=address, nfs=self._nfs))
             except AddressInUseError as error:
                 log.warning("%s", error.message)
                 answered.add(ip)
@@ -103,6 +98,15 @@ class NewShare:
                 if ip not in (taken := await self._taken()):
                     raise InvalidError(error.message, hint=error.hint) from error
         raise ConflictError("other claims keep taking the free addresses")
+
+    async def _ask(self, new: Callable[..., requests.NewShare]) -> requests.JobStarted:
+        """Until all hosts are upgraded, `force_address` is refused, and only a check needs it."""
+        try:
+            return await self._host.ask(new(check_address=not self._is_forced), requests.JobStarted)
+        except AddressInUseError:
+            if not self._is_forced:
+                raise
+        return await self._host.ask(new(force_address=True), requests.JobStarted)
 
     async def _taken(self) -> set[str]:
         found = await self._host.ask(requests.ListVolumes(brief=True), views.VolumeList)

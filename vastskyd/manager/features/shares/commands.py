@@ -118,7 +118,7 @@ def _record_share(
         mount=mount,
         share=share,
     )
-    check_former_clients(context, volume, serving, force=request.force_address)
+    check_former_clients(context, volume, serving, request)
     volume = msgspec.structs.replace(volume, serving=serving)
     heads = choose_heads(context, volume, request.head, request.standby)
     volume = msgspec.structs.replace(volume, standby=heads)
@@ -146,7 +146,7 @@ def set_share(context: PlanningContext, request: requests.SetShare) -> Job:
     serving = msgspec.structs.replace(
         serving, address=address, gateway=checked_gateway(address, gateway), share=share
     )
-    check_former_clients(context, volume, serving, force=request.force_address)
+    check_former_clients(context, volume, serving, request)
     remember_export(context, volume, serving)
     changed = msgspec.structs.replace(volume, serving=serving)
     if request.standby is not None:

@@ -4,6 +4,7 @@ from msgspec.structs import replace
 
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.upgrade import is_upgraded, require_this_release
+from vastskyd.model.api.requests import NewShare, SetShare
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.cluster.serving import Serving, Share
 from vastskyd.model.cluster.shares import export_path
@@ -33,18 +34,26 @@ def with_first_path(context: PlanningContext, volume: Volume, share: Share, text
 
 
 def check_former_clients(
-    context: PlanningContext, volume: Volume, new: Serving, *, force: bool
+    context: PlanningContext, volume: Volume, new: Serving, request: NewShare | SetShare
 ) -> None:
-    """Refuses to begin an export at / where another share's clients may still have a mount."""
+    """Refuses to begin an export at / where another share's clients may still have a mount.
+    Until all hosts are upgraded, nothing could override that, so it only warns.
+    """
     ip = _root_address(new)
-    if force or not ip or ip == _root_address(volume.serving):
+    if request.force_address or not ip or ip == _root_address(volume.serving):
         return
     former = context.records.the_cluster().former_exports
     if not any(address == ip and owner != volume.repository for address, owner in former):
         return
-    raise AddressInUseError(
+    message = (
         f"another share has served NFS at {ip}, and a client that still mounts it would reach the"
-        f" files of {volume.name}",
+        f" files of {volume.name}"
+    )
+    if not (request.check_address or is_upgraded(context)):
+        context.warn_always(f"{message}; unmount that share on its clients")
+        return
+    raise AddressInUseError(
+        message,
         hint=f"choose another address, or --path /{volume.name}; if no client has such a mount,"
         " add --force-address",
     )
