@@ -131,7 +131,11 @@ OPEN = {
     "vastsky-let-go.service": DAEMON_OPEN | {"PrivateTmp"},  # neither /tmp nor a folder in it
     "vastsky-shutdown.service": HOST_OPEN,
     "vastsky-withdraw.service": HOST_OPEN,
-    "vastsky-guard.service": HOST_OPEN | {"CapabilityBoundingSet_CAP_LINUX_IMMUTABLE"},
+    "vastsky-guard.service": HOST_OPEN
+    | {
+        "CapabilityBoundingSet_CAP_LINUX_IMMUTABLE",
+        "CapabilityBoundingSet_CAP_DAC_FOWNER_IPC_OWNER",
+    },
     "vastsky-leases.service": ANY_OPEN | {"PrivateUsers", "ProtectKernelTunables"},
     "vastsky-attach@.service": ANY_OPEN | {"PrivateUsers"},
     # smbd acts as each of its users.

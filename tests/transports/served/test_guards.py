@@ -1,6 +1,7 @@
 """The steps and the checks that keep programs from using a head's own disk."""
 
 import asyncio
+import sys
 from pathlib import Path
 
 import pytest
@@ -104,6 +105,20 @@ def test_leftover_mount_points_are_sealed_but_no_mount_or_link(head) -> None:
     assert [n for n in names if head.takes_writes(f"/srv/vastsky/{n}")] == [*names[2:]]
 
 
+def test_the_mount_point_of_another_account_is_sealed(head) -> None:
+    """vastskyd lacks CAP_DAC_OVERRIDE, so its own access says nothing about the owner's."""
+    head.sh("mkdir -p /srv/vastsky/own; chown 999 /srv/vastsky/own")
+    assert head.takes_writes("/srv/vastsky/own")
+    check = "import sys; from vastskyd.transports.served.guards import takes_writes as t; "
+    check += "print(t(sys.argv[1]))"
+    command = f"setpriv --bounding-set=-dac_override {sys.executable} -c '{check}' /srv/vastsky/own"
+    assert head.sh(command) == "True\n"
+    assert head.guard() == GuardReport()
+    assert not head.takes_writes("/srv/vastsky/own")
+    unit = (UNITS / "vastsky-guard.service").read_text()
+    assert "CAP_FOWNER" in unit, "chattr(1) needs it for another account's directory"
+
+
 def test_conditions_are_written_changed_and_removed(head) -> None:
     unsafe = (replace(CONDITION, unit="../x.service"), replace(CONDITION, path="/a';b"))
     for wanted in ((CONDITION,), (replace(CONDITION, path="/var/lib/db"),), ()):
@@ -124,3 +139,23 @@ def test_removing_the_package_undoes_the_guards_and_keeps_files(head) -> None:
     ]
     head.sh("rm -r /srv/vastsky/used")
     assert head.sh(remove) == ""
+
+
+@pytest.mark.usefixtures("device")
+def test_nothing_restores_the_guards_after_a_downgrade(head) -> None:
+    """A volume keeps its steps until it stops, and vastskyd runs until the package restarts it."""
+    assert head.step("mount_start") == ""
+    head.guard(CONDITION)
+    head.sh(f"sh {UNITS.parent}/packaging/remove-guards")
+    assert head.guard(CONDITION).conditions == ()
+    for step in ("mount_stop", "mount_start", "mount_stop"):
+        assert head.step(step) == ""
+        assert head.takes_writes("/srv/vastsky/other")
+
+
+def test_the_next_vastskyd_restores_the_guards(head) -> None:
+    head.sh(f"mkdir -p /run/vastsky; sh {UNITS.parent}/packaging/remove-guards")
+    guards = Guards(head, head.path("/run/vastsky/served"), head.path("/proc"))
+    assert head.path("/run/vastsky/unguarded").exists()
+    asyncio.run(guards.apply(()))
+    assert not head.path("/run/vastsky/unguarded").exists()

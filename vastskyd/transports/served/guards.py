@@ -2,6 +2,8 @@
 vastsky-guard.service prevent that. See steps/guards.bash."""
 
 import asyncio
+import ctypes
+import errno
 import logging
 import math
 import os
@@ -26,6 +28,7 @@ log = logging.getLogger(__name__)
 _UNIT: Final = "vastsky-guard.service"
 _RETRY_S: Final = 120.0
 _REPORTED_MAX: Final = 8
+_LIBC: Final = ctypes.CDLL(None, use_errno=True)
 
 
 class Guards:
@@ -39,6 +42,7 @@ class Guards:
         self._last = GuardReport()
         self._attempt: object = None
         self._retry_s = -math.inf
+        self._is_first = True
 
     def conditions(self) -> tuple[UnitCondition, ...]:
         found = []
@@ -52,6 +56,10 @@ class Guards:
     async def apply(self, conditions: Sequence[UnitCondition]) -> GuardReport:
         """Reports a fault once it has outlasted two calls, because each mount briefly lifts a flag,
         and no unit starts during a shutdown."""
+        if self._is_first:
+            self._is_first = False
+            with suppress(OSError):  # left by packaging/remove-guards
+                self._settings.with_name("unguarded").unlink()
         wanted = set(filter(_is_safe, conditions))
         found = await asyncio.to_thread(self._inspect, wanted)
         attempt, now_s = (wanted, found.unsealed), asyncio.get_running_loop().time()
@@ -87,7 +95,7 @@ class Guards:
         )
         unused = [each for each in states if not each.fault]
         empty = (MOUNT_ROOT, *(each.path for each in unused if not each.has_files))
-        writable = [each for each in empty if os.access(f"{self._host}{each}", os.W_OK)]
+        writable = [each for each in empty if takes_writes(f"{self._host}{each}")]
         misplaced = [each.path for each in unused if each.has_files]
         served = mount_points.served_paths(self._settings)  # a volume may have arrived meanwhile
         misplaced = [each for each in misplaced if each not in served]
@@ -107,6 +115,14 @@ class Guards:
             names = (each.name for each in Path(f"{self._host}{directory}").iterdir())
             return [f"{directory}/{name}" for name in sorted(names)]
         return []
+
+
+def takes_writes(directory: str) -> bool:
+    """Returns whether any account could write there. Linux checks the immutable flag before the
+    mode, which vastskyd cannot override (inode_permission in fs/namei.c)."""
+    if not os.path.isdir(directory):
+        return False
+    return _LIBC.access(os.fsencode(directory), os.W_OK) == 0 or ctypes.get_errno() == errno.EACCES
 
 
 def _is_safe(condition: UnitCondition) -> bool:

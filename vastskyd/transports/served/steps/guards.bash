@@ -5,6 +5,10 @@
 readonly MOUNT_ROOT=/srv/vastsky
 readonly CONDITION=50-vastsky.conf
 
+# After a downgrade, these steps outlive their release, and the earlier one cannot lift the flag.
+# remove-guards creates the file, and a starting vastskyd deletes it.
+may_guard() { [[ ! -e /run/vastsky/unguarded ]]; }
+
 has_entries() (
     shopt -s dotglob
     set -- "$1"/*
@@ -13,6 +17,7 @@ has_entries() (
 
 # set_flag +i|-i DIRECTORY. A mount that arrives meanwhile does not cover the working directory.
 set_flag() (
+    [[ $1 == -i ]] || may_guard || return 0
     ! is_mounted "$2" && [[ ! -L $2 ]] && cd "$2" && ! is_mounted "$2" && chattr "$1" . || true
 ) 2>/dev/null
 
@@ -23,7 +28,7 @@ in_open_root() (
     exec 9>>/run/vastsky/mount-root.lock
     umask 022
     flock --timeout 20 9 || true
-    trap 'chattr +i "$MOUNT_ROOT/." 2>/dev/null || true' EXIT
+    trap 'may_guard && chattr +i "$MOUNT_ROOT/." 2>/dev/null || true' EXIT
     chattr -i "$MOUNT_ROOT/." 2>/dev/null || true
     "$@"
 )
@@ -59,6 +64,7 @@ condition() {
 # The step of vastsky-guard.service. UNSEALED holds mount points, and CONDITIONS words UNIT=PATH.
 guard_host() {
     local path unit each changed=$SETTINGS/changed-units
+    may_guard || return 0
     in_open_root true || true
     for path in $UNSEALED; do
         set_flag +i "$path"
