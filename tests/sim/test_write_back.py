@@ -30,7 +30,6 @@ from tests.sim.fixtures.write_back import (
 from tests.sim.served import served_on
 from tests.sim.shapes import simulate
 from vastskyd.head.observer import observe
-from vastskyd.kernel.md.arrays import MDADM_TIMEOUT_S
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.cluster.records import CacheMode, Encryption, Layout, Transport
@@ -337,7 +336,7 @@ async def test_pool_commits_no_mapping_to_a_lost_write(cluster: SimCluster, then
     cluster.power_on(*hosts)
     if then == "detach":
         await cluster.attach(head=HEAD)
-    await asyncio.sleep(IDLE_S + MDADM_TIMEOUT_S)  # the fence may catch a leg that is being added
+    await asyncio.sleep(IDLE_S)
     assert [await head.read("v", number) for number in (last - 1, last)] == [FLUSHED, 0]
 
 

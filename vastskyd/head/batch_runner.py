@@ -15,6 +15,7 @@ from vastskyd.head.planning.actions import (
     DeviceAction,
     EndWriters,
     FillMirror,
+    RemoveMember,
     SetUpMultipath,
     StopQueueing,
     UnmapVolume,
@@ -63,6 +64,8 @@ class BatchRunner:
         self._changed = changed
         self._groups = SnapshotGroups(kernel.pools, clock)
         self._repathed: set[LegName] = set()  # may get another path, while their batch continues
+        self._member_changes: dict[VolumeId, asyncio.Timeout] = {}
+        self._fenced: set[VolumeId] = set()
         self.releases = Releases(kernel)
         self.running: dict[VolumeId, Batch] = {}
         self.problems: dict[VolumeId, VastskyError] = {}
@@ -78,6 +81,7 @@ class BatchRunner:
         """Forgets the batches that have ended, and returns the others."""
         busy = {v: act for v, act in self.running.items() if not act.task.done()}
         done, self._repathed = self._repathed, set()
+        self._fenced &= busy.keys()
         self.running = {v: msgspec.structs.replace(a, legs=a.legs - done) for v, a in busy.items()}
         return busy
 
@@ -93,6 +97,25 @@ class BatchRunner:
             task = self._run(volume, batch, releases)
             exposes, snapshots = any(map(exposes_volume, batch)), frozenset(map(snapshot_of, batch))
             self.running[volume] = Batch(task, revision, legs_changed(batch), exposes, snapshots)
+
+    def end_attachment(self, volume: VolumeId) -> None:
+        """Abandons the additions and removals of members in the volume's batch. They may wait for
+        queued I/O, which only the teardown fails."""
+        self._fenced.add(volume)
+        if (limit := self._member_changes.pop(volume, None)) is not None:
+            limit.reschedule(asyncio.get_running_loop().time())
+
+    async def _change_member(self, volume: VolumeId, action: DeviceAction) -> None:
+        if volume in self._fenced:
+            return
+        try:
+            async with asyncio.timeout(None) as self._member_changes[volume]:
+                await action.run(self._kernel)
+        except TimeoutError:
+            if volume not in self._fenced:
+                raise
+        finally:
+            self._member_changes.pop(volume, None)
 
     def unblock(self, volume: VolumeId, plan: Plan, observed: ObservedDevices) -> None:
         """Releases legs, or gives them their new paths, while the volume's last batch is still
@@ -138,7 +161,10 @@ class BatchRunner:
                 else:
                     if isinstance(action, AddMember | FillMirror):
                         await self._resyncs.begin(action.extent, action.leg)
-                    await action.run(self._kernel)
+                    if isinstance(action, AddMember | RemoveMember):
+                        await self._change_member(volume, action)
+                    else:
+                        await action.run(self._kernel)
                     acted = True
                 if isinstance(action, SetUpMultipath) and changes[action.name] == 1:
                     self._repathed.add(action.name)

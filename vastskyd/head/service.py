@@ -452,6 +452,7 @@ class HeadRole:
             self._waits.forget(old)
             self._bad_blocks.forget(old.id)
             self._delays.forget(old.id)
+            self._batches.end_attachment(old.id)
             self._assemblies.turns.pop(old.id, None)
         gone = sorted(leg_keys([old]) - leg_keys([new] if new else []))
         self._connections.forget(gone)
