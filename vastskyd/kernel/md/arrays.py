@@ -125,8 +125,9 @@ class LinuxMd(Repairs):
             await self.stop(device)
             await self._rewrite(portable.mark_as_used, legs)
             device = await self.assemble(uuid, name, legs)
-        clear = partial(lost_writes.clear_new_bitmap, leg=legs[0])
-        await self._scrub("bitmap", f"clear the bitmap of {device}", device, clear)
+        if not missing:  # a degraded array may keep its bits (md-bitmap.c, bitmap_load)
+            clear = partial(lost_writes.clear_new_bitmap, leg=legs[0])
+            await self._scrub("bitmap", f"clear the bitmap of {device}", device, clear)
         return device
 
     async def _rewrite[T](self, act: Callable[[tuple[str, ...]], T], legs: tuple[str, ...]) -> T:
