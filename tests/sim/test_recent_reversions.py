@@ -1,6 +1,7 @@
 """Hosts that return without their latest writes, too soon for a generation to show it."""
 
 import asyncio
+from unittest.mock import patch
 
 import pytest
 
@@ -210,3 +211,19 @@ async def test_new_connection_or_daemon_is_no_restart(site: Machines) -> None:
     await site.put(NEW)
     await asyncio.sleep(10)
     assert "leg-lost" not in site.event_kinds()
+
+
+@long
+@machines(2)
+async def test_unfinished_resync_keeps_its_source_after_a_clean_detach(site: Machines) -> None:
+    """The other host reboots later than the reverted head, but has no array running then."""
+    head, store = await prepare(site)
+    images = await image_before_a_write(site, head, head)
+    with patch.object(Raid1Array, "start_sync"):
+        await site.revert([head], *images)
+        await site.until("it is attached", 60, lambda: site.world.hosts[head].has_volume("v"))
+        assert await site.get() == {NEW}
+        await site.ctl("volume detach v")
+        await site.revert([store])
+    await site.ctl(f"volume attach v {head}")
+    await check_repaired(site)

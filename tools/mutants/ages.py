@@ -162,4 +162,11 @@ MUTANTS = (
         ("booted_s=node.booted_s", "booted_s=0.0"),
         f"{_RECENT}::test_storage_host_is_reverted_while_the_head_crashes",
     ),
+    mutant(
+        "age-boots-are-always-ranked",
+        "an unfinished resync continues from the reverted leg after a clean detach",
+        "vastskyd/manager/derived/desired_state.py",
+        ("if volume.unclean_heads or _may_have_rebooted(on) else", "if True else"),
+        f"{_RECENT}::test_unfinished_resync_keeps_its_source_after_a_clean_detach",
+    ),
 )

@@ -469,7 +469,7 @@ def _leg_spec(
         disk=extent.disk,
         returned=returned and not disk.hung,
         offline=not (own or node_status.online or first_report_left_s(context, node.id)),
-        booted_s=node.booted_s,
+        booted_s=node.booted_s if volume.unclean_heads or _may_have_rebooted(on) else 0.0,
         uncached=local and needs_uncached_disk(volume, segment, leg, disk),
     )
 
@@ -529,13 +529,19 @@ def _endpoints(
 
 
 def _is_suspect(on: _Attached, segment: Segment, node: NodeId) -> bool:
-    """Returns whether a head may have dropped a leg on this node unnoticed. A head that assembles
-    a volume that is already attached has rebooted, so its own legs are suspect too."""
-    context, _, volume, attachment = on
+    """Returns whether a head may have dropped a leg on this node unnoticed."""
+    _, _, volume, attachment = on
     was_unclean = node in volume.unclean_heads and not attachment.forced
     if node == attachment.head and (not attachment.mending or has_readers(volume)):
-        is_unknown = (
-            attachment.state is AttachmentState.ATTACHED or not context.node_status[node].fresh
-        )
-        was_unclean |= is_unknown or has_rebooted(context, attachment)
+        was_unclean |= _may_have_rebooted(on)
     return was_unclean and may_have_suspects(volume, segment)
+
+
+def _may_have_rebooted(on: _Attached) -> bool:
+    """A head that assembles a volume that is already attached has rebooted."""
+    context, _, _, attachment = on
+    is_unknown = (
+        attachment.state is AttachmentState.ATTACHED
+        or not context.node_status[attachment.head].fresh
+    )
+    return is_unknown or has_rebooted(context, attachment)

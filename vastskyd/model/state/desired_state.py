@@ -276,7 +276,8 @@ class LegSpec(SparseRecord):
     offline: bool = False
     """Its host has no session with the manager, which therefore records none of its generations."""
     booted_s: PointInTime = 0.0
-    """`Node.booted_s` of its host."""
+    """`Node.booted_s` of its host, but 0 after a clean detach: an unfinished resync must then keep
+    its source."""
     uncached: bool = False
     """The head maps it directly into an array, and so disables its disk's write cache."""
 
