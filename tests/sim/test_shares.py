@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+import re
 
 import msgspec
 import pytest
@@ -390,3 +391,21 @@ def test_settings_that_a_disk_cannot_store_are_a_problem(monkeypatch: pytest.Mon
 
     monkeypatch.setattr(disk_metadata_codec, "BODY_MAX_BYTES", 2500)
     shapes.simulate(body, lambda: SimCluster(1))
+
+
+@pytest.mark.long
+@simulated(lambda: SimCluster(1, TOGETHER))
+async def test_each_adoption_starts_a_history_that_a_failover_keeps(cluster: SimCluster) -> None:
+    """With a new history, the head discards the NFS records, and checks the top directory."""
+    await cluster.do(new_share(head="n2"))
+    histories = [served(cluster, "n2").history]
+    for _ in range(2):
+        await cluster.ask(requests.UnshareVolume(volume="docs"))
+        await cluster.do(requests.ShareVolume(volume="docs", address=ADDRESS, nfs=(LAN,)))
+        histories.append(served(cluster, "n2").history)
+    assert len(set(histories)) == 3
+    assert all(re.fullmatch(r"[0-9a-f]{24}\.[0-9]+", each) for each in histories)
+    await cluster.do(requests.SetShare(volume="docs", smb=True))
+    await cluster.do(requests.FailoverVolume(volume="docs", head="n3"))
+    await cluster.until("n3 serves it", 30, lambda: served(cluster, "n3"))
+    assert served(cluster, "n3").history == histories[-1]

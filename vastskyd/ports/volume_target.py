@@ -55,7 +55,7 @@ class ServedVolume(msgspec.Struct, frozen=True):
     size_bytes: int = 0
     """The size of the device, to which the file system is grown."""
     history: str = ""
-    """Differs in a clone and after a rollback, when clients must not reclaim their NFS locks."""
+    """Differs in a clone, and after a rollback or adoption: clients must not reclaim NFS locks."""
     versions: tuple[PreviousVersion, ...] = ()
     objects: ObjectService | None = None
     """Set for a volume of an object store. Its floating address is in the host's namespace."""

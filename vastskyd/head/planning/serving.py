@@ -104,7 +104,7 @@ def service_goal(
         serving,
         spec.name,
         device.size_bytes,
-        history=f"{spec.id}.{0 if spec.pool is None else spec.pool.device}",
+        history=_history(spec),
         versions=_versions(spec, observed) if serving.share and serving.share.smb else (),
         objects=objects,
         encrypted=bool(spec.crypt),
@@ -113,6 +113,13 @@ def service_goal(
     )
     digest = "" if objects is None else objects.digest()
     return ServiceGoal(served, settings=settings, objects=digest, refusal=refusal)
+
+
+def _history(spec: VolumeSpec) -> str:
+    """Changes whenever the contents may differ from those that clients have seen."""
+    share = spec.serving.share if spec.serving else None
+    adoption = f"{share.adoption:015}" if share and share.adoption else ""
+    return f"{spec.id}.{0 if spec.pool is None else spec.pool.device}{adoption}"
 
 
 def _is_thin(volume: VolumeId, observed: ObservedDevices) -> bool:

@@ -102,6 +102,8 @@ class Share(SparseRecord):
     """Whether its file system may have named streams and Apple's encoding of names. A new one gets
     them, and records that itself, so that its clones and backups are served alike."""
     time_machine: bool = False
+    adoption: int = 0
+    """A random number if the volume was adopted. It is part of `ServedVolume.history`."""
     domain: Domain | None = None
     path: str = ""
     """Where NFS clients find the files. Empty: they are the NFS root, whose file handle is the same

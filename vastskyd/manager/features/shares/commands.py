@@ -26,6 +26,7 @@ from vastskyd.manager.features.shares.state import find_share, is_share
 from vastskyd.manager.rules.deletion import check_deletion, check_no_clones
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.node_status import unreachable_hint
+from vastskyd.manager.state.upgrade import is_upgraded
 from vastskyd.manager.state.volumes import name_taken
 from vastskyd.model.api import requests
 from vastskyd.model.api.views import NfsAccess
@@ -106,6 +107,7 @@ def _record_share(
         domain=new_domain(context, request),
         streams=True,
         time_machine=request.time_machine,
+        adoption=0 if mount.create else _new_adoption(context),
     )
     share = with_first_path(context, volume, share, request.path)
     _check(volume.name, address, share)
@@ -127,6 +129,11 @@ def _record_share(
     message = f"share {volume.name} is created: {_summary(address, share)}"
     context.event(Severity.INFO, "share-created", volume.id, message)
     return volume
+
+
+def _new_adoption(context: PlanningContext) -> int:
+    """A head that ignores the number would discard the clients' locks in a failover."""
+    return 1 + int(context.new_token(12), 16) if is_upgraded(context) else 0
 
 
 def set_share(context: PlanningContext, request: requests.SetShare) -> Job:
