@@ -480,7 +480,7 @@ def test_nfs_first_starts_only_without_foreign_entries(head, nfs_files, entry):
     def problem():
         return head.step("nfs_run", NFS_STUBS + "\nexportfs() { return 1; }")
 
-    head.sh(f"cd {MOUNT}; mkdir files lost+found {entry}")
+    head.sh(f"cd {MOUNT}; mkdir files lost+found .vastsky {entry}")
     assert f"NFS clients could reach `{entry}`" in problem()
     assert head.directory.has("unusable")
     head.sh(f"cd {MOUNT}; mv {entry} files")

@@ -62,7 +62,7 @@ check_top_directory() {
     local name
     [[ -z $(find "$MOUNT/state/nfs" -mindepth 1 -print -quit) ]] || return 0
     name=$(find "$MOUNT" -mindepth 1 -maxdepth 1 ! -name files ! -name state ! -name lost+found \
-        -printf %f -quit)
+        ! -name .vastsky -printf %f -quit)
     name=${name//[^[:print:]]/?}
     [[ -z $name ]] || unusable "NFS clients could reach \`${name::64}\` outside the share; on the head," \
         "move everything in $MOUNT except files, state and lost+found into files, or off the volume"
