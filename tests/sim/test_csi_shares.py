@@ -351,3 +351,34 @@ def test_every_node_filters_the_addresses_of_claims(run: Run, tmp_path: Path) ->
         following.cancel()
 
     run(body)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("is_repeated", [False, True])
+@pytest.mark.parametrize("source", [{}, CLONING], ids=["new", "clone"])
+def test_a_claim_admits_the_nodes_only_once_they_filter_it(
+    run: Run, tmp_path: Path, source: Any, is_repeated: bool
+) -> None:
+    async def body(cluster: SimCluster, first: Driver, second: Driver) -> None:
+        def networks() -> list[str]:
+            volume = cluster.state().volume_named("w")
+            return (
+                [n.network for n in volume.serving.share.nfs] if volume and volume.serving else []
+            )
+
+        await first.create("v", FILES, parameters=at("192.0.2.100-192.0.2.100/24"))
+        shares = RecordedFilter(second, tmp_path / "shares")
+        following = cluster.spawn(shares.follow())
+        parameters = at("192.0.2.101-192.0.2.101/24")
+        creating = cluster.spawn(first.create("w", FILES, parameters=parameters, **source))
+        if is_repeated:
+            await cluster.until("it is recorded", 60, networks)
+            await second.create("w", FILES, parameters=parameters, **source)
+        await cluster.until("it admits the nodes", 60, lambda: networks() == ["192.0.2.0/28"])
+        assert "192.0.2.101" in shares.rules
+        await creating
+        (admitted,) = served(cluster, (await share_view(cluster, "w")).head, "w").serving.share.nfs
+        assert (admitted.network, admitted.root_squash) == ("192.0.2.0/28", False)
+        following.cancel()
+
+    run(body, TWO_HOSTS)

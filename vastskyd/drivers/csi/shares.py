@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+import math
 import secrets
 from collections.abc import Callable
 from contextlib import suppress
@@ -11,7 +12,9 @@ from ipaddress import ip_network
 from vastskyd.drivers import claims
 from vastskyd.drivers.csi import arguments, catalog
 from vastskyd.drivers.csi.messages import Message
+from vastskyd.drivers.csi.packet_filter import POLL_S
 from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.shares import check_network_count
 from vastskyd.model.errors import (
     AddressInUseError,
     BusyError,
@@ -27,6 +30,7 @@ UNSERVED_LABEL = "csi-unserved"
 """Marks a clone that no pod can have used, and that may therefore be deleted."""
 _COLLISIONS_MAX = 64
 _ANSWERS_MAX = 4  # each costs two seconds
+_FILTERED_S = POLL_S + 2.0
 _UNMOUNT_S = 30.0
 _RECONNECT_S = 60.0  # a failover, a client's lease time, and the head's report
 
@@ -43,11 +47,14 @@ class NewShare:
         self._nfs = tuple(views.NfsAccess(network=n, root_squash=False) for n in values["clients"])
         # Concurrent calls rarely collide, and a freed address is rarely reused at once.
         self._position = int(catalog.digest(request.name), 16)
+        self._recorded_s = math.inf
 
     async def create(self, volume: requests.CreateVolume) -> requests.JobStarted:
         own = {*requests.CreateShare.__struct_fields__} - {*requests.NewShare.__struct_fields__}
         options = {name: getattr(volume, name) for name in own}
-        return await self._start(partial(requests.CreateShare, **options))
+        started = await self._start(partial(requests.CreateShare, **options))
+        self._recorded_s = asyncio.get_running_loop().time()
+        return started
 
     async def check_address(self) -> None:
         self._free_address(await self._taken())
@@ -69,8 +76,27 @@ class NewShare:
         if is_new:
             change = requests.SetLabels(volume=volume.id, add=(), remove=(UNSERVED_LABEL,))
             await host.ask(change, requests.Done)
-        unchanged = requests.SetShare(volume=volume.id)
-        await claims.complete(host, unchanged, f"share {volume.name} did not start")
+        opening = await self._opening(volume)
+        await claims.complete(host, opening, f"share {volume.name} did not start")
+
+    def _nobody(self, ip: str) -> tuple[views.NfsAccess, ...]:
+        """Returns the networks of a share that the nodes do not filter yet. Clients of the other IP
+        version remain, so that the manager refuses them."""
+        check_network_count(len(self._nfs))
+        own = ip_network(ip)
+        wrong = (each for each in self._nfs if ip_network(each.network).version != own.version)
+        return (views.NfsAccess(network=str(own)), *wrong)
+
+    async def _opening(self, volume: views.VolumeView) -> requests.SetShare:
+        """Returns the request that admits the nodes, once they have had time to filter the share.
+        It changes nothing if they have been admitted before."""
+        share = await view(self._host, volume.name)
+        own = ip_network(share.address.partition("/")[0])
+        if share.nfs != (views.NfsAccess(network=str(own)),):
+            return requests.SetShare(volume=volume.id)
+        now_s = asyncio.get_running_loop().time()
+        await asyncio.sleep(min(self._recorded_s, now_s) + _FILTERED_S - now_s)
+        return requests.SetShare(volume=volume.id, nfs=self._nfs)
 
     async def _start(self, new: Callable[..., requests.NewShare]) -> requests.JobStarted:
         """The manager refuses an address that another call has taken meanwhile, or for which a
@@ -82,7 +108,7 @@ class NewShare:
             ip = self._free_address(taken | answered)
             address = f"{ip}/{self._addresses.prefix_length}"
             try:
-                return await self._ask(partial(new, address=address, nfs=self._nfs))
+                return await self._ask(partial(new, address=address, nfs=self._nobody(ip)))
             except AddressInUseError as error:
                 log.warning("%s", error.message)
                 answered.add(ip)
