@@ -96,6 +96,20 @@ def test_removing_a_former_manager_replaces_the_ca() -> None:
     runs.run(main(), 3000)
 
 
+def test_asking_for_the_renewal_after_removing_two_managers_revokes_the_tokens() -> None:
+    async def main() -> None:
+        cluster = await with_one_manager()
+        for name in "bc":
+            await switch_off(cluster, name)
+        for name in "bc":
+            await remove(cluster, name)
+        await cluster.ask(requests.CreateToken(roles=JOINING_ROLES))
+        await cluster.ask(requests.RenewCa())
+        assert not cluster.state().secrets
+
+    runs.run(main(), 3000)
+
+
 def test_removing_a_manager_that_a_rebuild_has_missed_replaces_the_ca() -> None:
     async def main() -> None:
         cluster = await with_one_manager()

@@ -82,6 +82,7 @@ def renew_ca(context: PlanningContext, *, unasked: bool = False) -> None:
     cluster = context.records.the_cluster()
     if cluster.renews_unasked and not (unasked or cluster.departed_managers):
         context.records.update(cluster, renews_unasked=False)
+        revoke_tokens(context)
         context.warnings.append(
             "the renewal began when a manager left; if the new key may have leaked too, repeat the"
             " command when it has ended"
