@@ -93,6 +93,24 @@ async def test_a_followers_address_gives_its_detached_group_standby_heads(cluste
 
 @pytest.mark.long
 @simulated(three_hosts)
+async def test_a_second_address_does_not_undo_no_standby(cluster) -> None:
+    await create(cluster)
+    for command in (SERVICES[0], "volume set v --no-standby", "volume create w 8M --follow v"):
+        await must(cluster, command)
+    await must(cluster, f"volume serve w --mount --mkfs --address {ADDRESS} --host-network")
+    assert cluster.state_of("v").standby == ()
+
+
+@pytest.mark.long
+@simulated(three_hosts)
+async def test_a_detached_volume_is_served_before_any_head_allows_its_unit(cluster) -> None:
+    await create(cluster, "")
+    assert "cannot fail over" in await must(cluster, f"{MOUNT} --unit later.service")
+    assert cluster.state_of("v").standby == ()
+
+
+@pytest.mark.long
+@simulated(three_hosts)
 async def test_status_names_a_service_that_no_other_head_can_run(cluster) -> None:
     for head in (FIRST, SECOND):
         cluster.world.hosts[head].kernel.networks = ("198.51.100.0/24",)

@@ -42,23 +42,26 @@ def choose_heads(
 
 
 def ensure_failover(context: PlanningContext, before: Volume) -> None:
-    """Chooses standby heads if the volume has none, and has just received its first address or
-    unit. If no other head is suitable, the list has only its own, so that `status` warns."""
+    """Chooses standby heads if the volume's group has none, and has just received its first address
+    or unit. If no other head is suitable, the list has only its own, so that `status` warns."""
     served = context.records.volumes[before.id]
     main = main_of(context.records, served) or served
     is_decided = main.standby or any(each.setting == "standby" for each, _ in main.applied)
-    if is_decided or _is_service(before) or not _is_service(served):
+    cluster, group = context.records.the_cluster(), with_followers(context.records, main)
+    was_service = any(_is_service(before if each.id == before.id else each) for each in group)
+    if is_decided or was_service or not _is_service(served):
         return
     ranked = _ranked(context, served)
     if len(ranked) < 2:
         return
-    head = context.records.nodes.get(head_of(main) or ranked[0].id, ranked[0])
-    cluster, group = context.records.the_cluster(), with_followers(context.records, main)
     able = [
         n for n in ranked if all(context.node_status[n.id].can_serve(v, cluster) for v in group)
     ]
+    best = (able or ranked)[0]
+    head = context.records.nodes.get(head_of(main) or best.id, best)
     spare = _spare(context, served, able, head)
-    set_standby(context, SetStandby(volume=main.id, heads=_joined(context, head.id, spare)))
+    if able or head_of(main):  # the heads may be prepared after a detached volume
+        set_standby(context, SetStandby(volume=main.id, heads=_joined(context, head.id, spare)))
     if not spare:
         context.warnings.append(
             f"volume {main.name} cannot fail over, because no other head can run its service;"
