@@ -6,11 +6,12 @@ from vastskyd.manager.state.context import PlanningContext, placement_policy
 from vastskyd.manager.state.pools import check_pool_created, check_pool_size, is_growing, is_thin
 from vastskyd.manager.state.space.capacity import rounded_size
 from vastskyd.manager.state.space.new_segments import check_thin_size, place_for
+from vastskyd.manager.state.space.shortage import with_set_command
 from vastskyd.manager.state.volumes import WAIT_HINT, check_created
 from vastskyd.model.api.requests import GrowVolume
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import Volume, VolumeState
-from vastskyd.model.errors import ConflictError
+from vastskyd.model.errors import ConflictError, NoSpaceError
 from vastskyd.model.units import align_up, format_unrounded
 
 
@@ -27,10 +28,13 @@ def grow_volume(context: PlanningContext, request: GrowVolume) -> Job:
         return _repeated(context, volume)
     _check(context, volume, size_bytes)
     total_bytes = 0
-    if source_of(context, volume) is None:
-        total_bytes = begin_growth(context, volume, size_bytes)
-    else:
-        _queue(context, volume, size_bytes)
+    try:
+        if source_of(context, volume) is None:
+            total_bytes = begin_growth(context, volume, size_bytes)
+        else:
+            _queue(context, volume, size_bytes)
+    except NoSpaceError as error:
+        raise NoSpaceError(error.message, hint=with_set_command(error.hint, volume.name)) from error
     return context.start_job(JobKind.GROW, volume.id, volume.name, total_bytes=total_bytes)
 
 

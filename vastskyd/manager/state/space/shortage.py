@@ -1,6 +1,7 @@
 """Explains why a volume does not fit, for the cluster and for each disk."""
 
 import dataclasses
+import re
 from collections.abc import Collection, Iterable, Sequence
 
 import msgspec
@@ -61,11 +62,17 @@ def no_space_error(
 def fewer_legs_hint(policy: PlacementPolicy, domains: int) -> str:
     """Returns the end of a hint: what can be stored on this many hosts or drives."""
     if not policy.parity_legs:
-        option = f" (--copies {policy.copies - 1})" if policy.copies > 2 else ""
+        copies = min(policy.copies - 1, domains or policy.copies)
+        option = f" (--copies {copies})" if copies > 1 else ""
         return f", or ask for fewer copies{option}" if policy.copies > 1 else ""
     if domains > 2 * policy.parity_legs:
         return f", or ask for --legs {domains}"
     return ", or use --layout raid5" if domains > 2 else ", or use --layout raid1"
+
+
+def with_set_command(hint: str, volume: str) -> str:
+    """Adapts a hint that ends in `fewer_legs_hint` to an existing volume."""
+    return re.sub(r"\((--copies \d)\)", rf"(`vastskyctl volume set {volume} \1`)", hint)
 
 
 def _share(policy: PlacementPolicy) -> str:
