@@ -17,6 +17,7 @@ from tests.sim.fixtures.managers import default_cluster
 from tests.sim.shapes import all_roles, converged, simulate, simulated
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.disks import DiskState
+from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT
 from vastskyd.model.cluster.records import JOINING_ROLES, Role
 from vastskyd.model.errors import NoSpaceError
 from vastskyd.model.ids import NodeId
@@ -34,8 +35,8 @@ def hosts(count: int = 3, *, auto_copies: bool = True) -> SimCluster:
     return default_cluster(shape, disk_bytes=DISK_BYTES, auto_copies=auto_copies)
 
 
-def one_manager(*, auto_copies: bool = True) -> SimCluster:
-    return SimCluster(0, all_roles(3, disks=1), auto_copies=auto_copies)
+def one_manager(*, auto_copies: bool = True, **more: object) -> SimCluster:
+    return SimCluster(0, all_roles(3, disks=1), auto_copies=auto_copies, **more)
 
 
 def create(name: str = "v", mib: int = 24, **more: object) -> requests.CreateVolume:
@@ -306,6 +307,80 @@ def test_job_ends_if_a_host_fails_meanwhile(request_: requests.JobRequest, delay
     simulate(body, hosts)
 
 
+@pytest.mark.default_cases("thin-0.3")
+@pytest.mark.parametrize("delay_s", [None, 0.0, 0.3, 2.0])
+@pytest.mark.parametrize("thin", [False, True], ids=["thick", "thin"])
+def test_volume_is_compacted(thin: bool, delay_s: float | None) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(create(thin=thin))
+        await write(cluster, "v")
+        await cluster.do(requests.CreateSnapshot(volume="v", name="s"))
+        await cluster.ask(requests.DeleteSnapshot(volume="v", snapshot="s"))
+        await cluster.detach("v")
+        before = cluster.state_of("v").id
+        await asyncio.sleep(10)
+        if delay_s is None:
+            await power_off(cluster)
+        job = await cluster.start_job(requests.CompactVolume(volume="v"))
+        await asyncio.sleep(delay_s or 0)
+        cluster.world.power_cut("n3")
+        assert "is compacted" in (await cluster.job(job)).message
+        assert cluster.state_of("v").id != before
+        await cluster.attach("v", "n1")
+        await power_on(cluster)
+        await complete(cluster, "v")
+
+    simulate(body, hosts)
+
+
+@simulated(hosts)
+async def test_stream_is_imported(cluster: SimCluster) -> None:
+    """Sends the requests of `volume import`."""
+    await power_off(cluster)
+    await cluster.do(create())
+    mark = (INCOMPLETE_IMPORT,)
+    await cluster.ask(requests.SetLabels(volume="v", add=mark, remove=()))
+    await write(cluster, "v")
+    await cluster.ask(requests.SetLabels(volume="v", add=(), remove=mark))
+    await cluster.do(requests.CreateSnapshot(volume="v", name="s"))
+    await cluster.detach("v")
+    await power_on(cluster)
+    await cluster.until("it is repaired while detached", 300, cluster.redundant)
+    await cluster.attach("v", "n1")
+    await complete(cluster, "v")
+
+
+async def remove_host(cluster: SimCluster) -> None:
+    await power_off(cluster)
+    await asyncio.sleep(10)
+    await cluster.ask(requests.RemoveNode(node=N3))
+
+
+@pytest.mark.default_cases("thick")
+@pytest.mark.parametrize("thin", [False, True], ids=["thick", "thin"])
+def test_volume_grows_and_is_cloned_after_a_host_is_removed(thin: bool) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(create(thin=thin))
+        await write(cluster, "v")
+        await remove_host(cluster)
+        await cluster.do(requests.GrowVolume(volume="v", size_bytes=48 * MIB))
+        await write(cluster, "v", range(24, 48, 5))
+        job = await cluster.do(requests.CloneVolume(volume="v", name="clone"))
+        assert "only 2 of 3 copies" in job.message
+        assert "volume set clone --copies 2" in (await cluster.volume("clone")).message
+        with pytest.raises(NoSpaceError, match="3 copies need 3 storage hosts"):
+            await cluster.ask(requests.CloneVolume(volume="v", name="other", copies=3))
+        await cluster.do(requests.SetCopies(volume="v", copies=2))
+        assert await cluster.redundant()
+        await cluster.join("n4", Role.STORAGE, disks=1, disk_bytes=DISK_BYTES)
+        await write(cluster, "clone")
+        await cluster.until("it is redundant", 300, partial(cluster.redundant, "clone"))
+        assert legs(cluster, "clone") == {3}
+        await cluster.checker.read_all("n1", "clone")
+
+    simulate(body, partial(one_manager, disk_bytes=DISK_BYTES))
+
+
 @simulated(hosts)
 async def test_restart_of_a_daemon_costs_no_copy(cluster: SimCluster) -> None:
     cluster.world.kill_daemon("n3", down_s=3)
@@ -354,6 +429,11 @@ async def test_no_volume_starts_with_one_copy(cluster: SimCluster) -> None:
 async def test_more_copies_than_hosts_are_refused(cluster: SimCluster) -> None:
     with pytest.raises(NoSpaceError, match="4 copies need 4 storage hosts"):
         await cluster.ask(create(copies=4))
+    await cluster.do(create())
+    for request in (create("new", copies=5), requests.CloneVolume(volume="v", name="c", copies=5)):
+        with pytest.raises(NoSpaceError) as refused:
+            await cluster.ask(request)
+        assert "(--copies 3)" in refused.value.hint
 
 
 @pytest.mark.parametrize("is_down", [False, True])
@@ -366,6 +446,9 @@ def test_lack_of_space_is_no_reason_for_fewer_copies(is_down: bool) -> None:
         with pytest.raises(NoSpaceError, match="not enough space") as refused:
             await cluster.ask(create(mib=64))
         assert "--copies 2" in refused.value.hint
+        with pytest.raises(NoSpaceError, match="not enough space") as refused:
+            await cluster.ask(requests.GrowVolume(volume="first", size_bytes=128 * MIB))
+        assert "`vastskyctl volume set first --copies 2`" in refused.value.hint
         await cluster.do(create(mib=64, copies=2))
 
     simulate(body, partial(hosts, 2))

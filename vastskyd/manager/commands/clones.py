@@ -29,7 +29,13 @@ from vastskyd.manager.state.pools import (
     metadata_left_bytes,
     pool_report,
 )
-from vastskyd.manager.state.space.capacity import VOLUME_MIN_BYTES, rounded_size, wanted_copies
+from vastskyd.manager.state.space.capacity import (
+    VOLUME_MIN_BYTES,
+    place_volume,
+    rounded_size,
+    wanted_copies,
+)
+from vastskyd.manager.state.space.geometry import count_enrolled
 from vastskyd.manager.state.space.new_segments import check_thin_size, place_for
 from vastskyd.manager.state.space.sector_sizes import sector_bytes
 from vastskyd.manager.state.support import check_hosts, check_online_hosts
@@ -97,6 +103,8 @@ def add_clone(context: PlanningContext, request: CloneVolume, *, compacts: bool 
     if compacts:
         clone = msgspec.structs.replace(clone, layout=source.layout)
     clone = _with_options(context, source, clone, request)
+    if request.copies:
+        _check_enough_hosts(context, clone)
     space = PoolSpace(0, align_up(clone.size_bytes))
     if is_thin(source):
         if clone.size_bytes > size_bytes:
@@ -113,6 +121,13 @@ def add_clone(context: PlanningContext, request: CloneVolume, *, compacts: bool 
     of = source.name if snapshot is None else f"{source.name}@{snapshot.name}"
     context.event(Severity.INFO, "volume-cloned", clone.id, f"volume {name} is a clone of {of}")
     return context.records.volumes[clone.id]
+
+
+def _check_enough_hosts(context: PlanningContext, clone: Volume) -> None:
+    """Raises a new volume's NoSpaceError. Only inherited copies may outnumber the hosts."""
+    if count_enrolled(context, context.failure_domain, clone.copies) < clone.copies:
+        policy = placement_policy(context, clone.copies, clone.layout)
+        place_volume(align_up(clone.size_bytes), context.free_spaces(), policy)
 
 
 def _with_options(

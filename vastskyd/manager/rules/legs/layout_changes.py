@@ -365,6 +365,6 @@ def _places_in_class(
         return None
     if len(places) < volume.copies:
         spaces = suitable(context, volume, context.free_spaces())
-        if not find_reduction(context, policy_for(context, volume), spaces):
+        if not find_reduction(context, policy_for(context, volume), spaces, inherited=True):
             return None
     return PlacedSegment(segment.length_bytes, tuple(places))

@@ -11,6 +11,7 @@ import msgspec
 from vastskyd.manager.state.absences import absent_spaces, is_down
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.space.capacity import Explanation, explain_volume
+from vastskyd.manager.state.space.geometry import count_enrolled
 from vastskyd.manager.state.space.placement import (
     FreeSpace,
     PlacedSegment,
@@ -59,10 +60,15 @@ class Reduction(msgspec.Struct, frozen=True):
 
 
 def find_reduction(
-    context: PlanningContext, policy: PlacementPolicy, spaces: list[FreeSpace]
+    context: PlanningContext,
+    policy: PlacementPolicy,
+    spaces: list[FreeSpace],
+    *,
+    inherited: bool = False,
 ) -> Reduction | None:
     """Returns how to place segments that do not fit on `spaces` with all their copies, or None if
-    no missing host or disk explains that."""
+    no missing host or disk explains that. If the copies are `inherited` from an existing volume, so
+    does a host that has left the cluster."""
     fewest, domain = write_quorum(policy.copies), policy.failure_domain
     copies = min(policy.copies - 1, count_separate((s.location for s in spaces), domain))
     if policy.parity_legs or copies < fewest:
@@ -72,7 +78,8 @@ def find_reduction(
     disks = (disk for disk in context.records.disks.values() if disk.state is not DiskState.ONLINE)
     broken = filter(policy.allows, map(context.location, disks))
     later = min(policy.copies, count_separate(working, domain))
-    if count_separate([*working, *broken], domain) < policy.copies:
+    needed = count_enrolled(context, domain, policy.copies) if inherited else policy.copies
+    if count_separate([*working, *broken], domain) < needed:
         return None
     if later == policy.copies and not absent:
         return None

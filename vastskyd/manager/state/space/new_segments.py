@@ -159,7 +159,9 @@ def place_for(context: PlanningContext, volume: Volume, size_bytes: int) -> Plac
     """Returns where more segments of the volume would be stored. Raises NoSpaceError."""
     policy = policy_for(context, volume)
     try:
-        return _place(context, size_bytes, policy, partial(suitable, context, volume))
+        return _place(
+            context, size_bytes, policy, partial(suitable, context, volume), inherited=True
+        )
     except NoSpaceError as error:
         # A host that has not reported seems to lack what the volume needs.
         nodes = sorted({space.node for space in context.free_spaces()})
@@ -256,6 +258,8 @@ def _place(
     size_bytes: int,
     policy: PlacementPolicy,
     choose: Callable[[Iterable[FreeSpace]], list[FreeSpace]],
+    *,
+    inherited: bool = False,
 ) -> Placed:
     """Places segments on the disks that `choose` returns, with fewer copies if hosts are missing.
     Raises NoSpaceError, which blames the disks only if the absent hosts would not help."""
@@ -266,7 +270,7 @@ def _place(
         absent = choose(absent_spaces(context))
         if size_bytes > policy.size_max_bytes:
             raise
-        fewer = find_reduction(context, policy, spaces)
+        fewer = find_reduction(context, policy, spaces, inherited=inherited)
         if fewer and (placed := _place_fewer(context, size_bytes, fewer)):
             return placed
         if not absent or not find_places(align_up(size_bytes), spaces + absent, policy):
