@@ -73,7 +73,7 @@ async def with_one_manager() -> CertifiedCluster:
 async def until_renewed(cluster: CertifiedCluster) -> None:
     async def asks_for_a_backup() -> bool:
         events = (await cluster.ask(requests.ListEvents(limit=1000))).events
-        return any(e.severity == "warning" and "cluster backup`" in e.message for e in events)
+        return any(e.severity == "warning" and "cluster backup FILE`" in e.message for e in events)
 
     await cluster.until("the renewal has ended", 600, asks_for_a_backup)
     assert FIRST_CA.key not in cluster.files["b"].keys
@@ -87,7 +87,7 @@ def test_removing_a_former_manager_replaces_the_ca() -> None:
         await cluster.ask(requests.RemoveNode(node="c", dry_run=True))
         assert not cluster.state().the_cluster().ca.wanted
         (warning,) = (await cluster.ask(requests.RemoveNode(node="c"))).warnings
-        assert "`vastskyctl cluster backup`" in warning
+        assert "`vastskyctl cluster backup FILE`" in warning
         await cluster.ask(requests.RenewCa())  # as the scripts of earlier releases do
         with pytest.raises(BusyError):
             await cluster.ask(requests.RenewCa())

@@ -122,7 +122,7 @@ def _check_times(context: PlanningContext, index: Volume, sets: list[Volume], fo
         if not force and is_upgraded(context):  # until then, --force is refused too
             hint = "restore backups that match, as `vastskyctl backup list` shows; or add --force"
             raise ConflictError(message, hint=hint)
-        context.warnings.append(f"{message}; `vastskyctl objects show` will count them")
+        context.warnings.append(f"{message}; `vastskyctl objects show STORE` will count them")
 
 
 def add_set(context: PlanningContext, request: requests.AddStoreSet) -> Job:

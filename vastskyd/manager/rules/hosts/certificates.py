@@ -28,7 +28,7 @@ _CA_EVENTS: Final = {
     CaStep.MADE: "the cluster gets a new CA: it is being distributed to the hosts",
     CaStep.SIGNS: "the cluster's new CA signs: hosts get new certificates",
     CaStep.NONE: "the old CA is no longer trusted, so earlier cluster backups are outdated;"
-    " create a new one: `vastskyctl cluster backup`",
+    " create a new one: `vastskyctl cluster backup FILE`",
 }
 
 
@@ -111,7 +111,7 @@ def renew_after_removal(context: PlanningContext) -> None:
         context.warnings.append(
             "the CA is being replaced, because a former manager may still have its key. Join tokens"
             " become invalid until `vastskyctl events` shows that the new CA signs; when the old"
-            " one is no longer trusted, run `vastskyctl cluster backup`"
+            " one is no longer trusted, run `vastskyctl cluster backup FILE`"
         )
 
 

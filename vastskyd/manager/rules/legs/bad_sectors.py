@@ -21,7 +21,7 @@ from vastskyd.model.cluster.lost_ranges import (
     LostRange,
     SegmentHolders,
 )
-from vastskyd.model.cluster.records import Layout, LegState, Segment, Volume
+from vastskyd.model.cluster.records import Layout, Segment, Volume
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ranges import Range, difference, merged, total_bytes
 from vastskyd.model.state.reported_state import (
@@ -48,7 +48,7 @@ def follow_bad_sectors(context: PlanningContext) -> None:
         if volume.lacks_blocks is not status.lacks_blocks and (is_complete or status.lacks_blocks):
             context.records.update(volume, lacks_blocks=status.lacks_blocks)
             volume = context.records.volumes[volume.id]
-        if volume.lacks_blocks and _awaits_leg(volume) and is_upgraded(context):
+        if volume.lacks_blocks and is_upgraded(context):
             require_this_release(context)  # see previous_release.may_list_blocks
         is_first = bool(status.lost) and not volume.lost_ranges  # even if it is being detached
         if not (is_complete or is_first):
@@ -65,14 +65,6 @@ def follow_bad_sectors(context: PlanningContext) -> None:
         elif not lost:
             message = f"volume {volume.name} has no lost blocks any more"
             context.event(Severity.INFO, "data-recovered", volume.id, message)
-
-
-def _awaits_leg(volume: Volume) -> bool:
-    return any(
-        volume.layout_of(each) is Layout.RAID1
-        and each.in_state(LegState.BEHIND, LegState.REBUILDING)
-        for each in volume.active_segments()
-    )
 
 
 def _record_holders(context: PlanningContext, volume: Volume, status: VolumeStatus) -> Volume:
