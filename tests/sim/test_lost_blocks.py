@@ -27,6 +27,7 @@ from vastskyd.head.planning.recovery import BadBlocks
 from vastskyd.head.planning.teardown import plan_teardown
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Layout, Role
+from vastskyd.model.device_names import LegName
 from vastskyd.model.errors import ConflictError, DeviceError
 from vastskyd.model.units import MIB
 from vastskyd.simulator.kernel.blocks import MediumError
@@ -385,3 +386,39 @@ async def test_a_protected_target_ends_up_complete(cluster: SimCluster, writes_e
     await cluster.until("the old leg has left", 10, lambda: len(md.members) == 2)
     assert not any(member.bad for member in md.members)
     assert (await cluster.events()).count("leg-damaged") == 1
+
+
+@pytest.mark.parametrize(
+    ("copies", "is_logged"), [(3, True), pytest.param(2, True, marks=LONG), (2, False)]
+)
+@simulated(lambda: SimCluster(1, {**APART, "s4": ((Role.STORAGE,), 1)}, policy=SLOW_COPIES))
+async def test_a_target_skips_nothing_where_all_its_sources_fail(
+    cluster: SimCluster, copies: int, is_logged: bool
+) -> None:
+    worn, *others = await replicas(cluster, copies=copies)
+    md, is_over = array(cluster), asyncio.Event()
+    (member,) = (m for m in md.members if worn.extent.id in m.block.uuid)
+    read, log = md._read_first, md._log
+
+    async def meet_the_block(grain: int) -> object:
+        if grain == 1 + BAD:
+            md._read_first, member.bad = read, frozenset({grain} if is_logged else ())
+            for leg in (worn, *others):
+                leg.damage(BAD)
+        return await read(grain)
+
+    def log_unseen(members: list, grain: int) -> bool:
+        md._log = log
+        cluster.world.kill_daemon("h1", 40)
+        is_over.set()
+        return log(members, grain)
+
+    md._read_first, md._log = meet_the_block, log_unseen
+    await cluster.start_job(requests.RetireDisk(disk=worn.disk.id))
+    await cluster.until("md logs the block", 60, is_over.is_set)
+    await cluster.until("md's rebuild ends", 30, lambda: md.sync_action == "idle")
+    for name in (LegName.parse(each.block.uuid) for each in md.in_sync()):
+        assert Replica(cluster, cluster.state().extents[name.extent]).contents()[BAD + 1]
+    await replaced(cluster, worn)
+    assert await unreadable(cluster) == {BAD}
+    assert {leg.extent.id for leg in others} < set(cluster.state_of("v").segments[0].in_sync())

@@ -59,7 +59,14 @@ MUTANTS = (
         "a rebuilt leg lacks the area around a block that one source had logged",
         "vastskyd/head/planning/leg_faults.py",
         ("_is_doubtful(known, seen, observed)", "False"),
-        _LOST + "a_rebuild_is_repeated_if_md_has_logged_a_block_twice",
+        _LOST + "an_overwrite_does_not_hide_that_a_block_was_logged_twice[False]",
+    ),
+    mutant(
+        "sectors-masked-beside-target",
+        "md skips an area of a target, because one source had logged a masked block",
+        "vastskyd/head/planning/masks.py",
+        ("intersection(unlogged, lacking)", "False"),
+        _LOST + "a_target_skips_nothing_where_all_its_sources_fail[3-True]",
     ),
     mutant(
         "sectors-overwrite-missed",

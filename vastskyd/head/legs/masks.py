@@ -275,14 +275,15 @@ class Masks:
             name = LegName(volume.id, segment.index, leg.extent, volume.epoch)
             search = self._searches.get(MaskName.of(name)) or _Search()
             seen = observed.leg(leg.extent, volume.epoch)
-            ranges = seen.masked if seen and seen.masked else search.found
+            masks = {e.extent: self._ranges(e.extent, volume.epoch, observed) for e in segment.legs}
+            ranges = masks[leg.extent]
             is_open = ranges or search.task or search.retry
             if not is_open or (step := _path_step(name, leg, plan, observed)) is None:
                 continue
             is_safe = may_mask(volume, segment, leg.extent, ranges, observed, failed)
-            returning = endangered(volume, segment, leg.extent, observed)
+            targets = endangered(volume, segment, leg.extent, masks, observed)
             if seen and seen.masked:
-                if returning or not is_safe:  # before another leg is added or dropped
+                if targets or not is_safe:  # before another leg is added or dropped
                     return replace(plan, actions=(step,), releases=())
                 if not observed.works(seen) or is_logged(seen, observed) or search.is_outdated:
                     plan = _instead(plan, step, step)
@@ -292,12 +293,17 @@ class Masks:
                 plan, search.retry = _instead(plan, step, replace(step, retry=True)), False
             elif is_safe and not (leg.wants_write_back and leg.endpoints):
                 search.expires_s = min(search.expires_s, self._clock.monotonic_s() + _AGAIN_S)
-                stops = tuple(each.name for each in returning)
+                stops = tuple(each.name for each in targets)
                 plan = _instead(plan, step, replace(step, mask=ranges, stops=stops))
             else:
                 search.reset(self._clock.monotonic_s() + _AGAIN_S)
                 self._changed(leg.extent)
         return plan
+
+    def _ranges(self, extent: ExtentId, epoch: int, observed: ObservedDevices) -> tuple[Range, ...]:
+        """Returns the ranges of the leg's mask, or of the one that it awaits."""
+        seen, search = observed.leg(extent, epoch), self._searches.get(MaskName(extent, epoch))
+        return (seen.masked if seen else ()) or (search.found if search else ())
 
     async def _search(
         self, search: _Search, leg: LegSpec, held: LegName | None, path: LegPath, quiet_s: float

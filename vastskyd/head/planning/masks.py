@@ -1,6 +1,6 @@
 """Decides when a leg may have a mask, with which md sees the read errors of bad sectors."""
 
-from collections.abc import Container
+from collections.abc import Container, Mapping
 
 from vastskyd.head.planning.leg_paths import choose_path
 from vastskyd.head.planning.observed import (
@@ -12,10 +12,10 @@ from vastskyd.head.planning.observed import (
 )
 from vastskyd.model.cluster.records import Layout, LegState
 from vastskyd.model.ids import ExtentId
-from vastskyd.model.ranges import Range, intersection, without_ranges
+from vastskyd.model.ranges import Range, intersection, merged, without_ranges
 from vastskyd.model.state.desired_state import LegSpec, SegmentSpec, VolumeSpec
 from vastskyd.model.units import MD_DATA_OFFSET_BYTES
-from vastskyd.ports.md import MemberState
+from vastskyd.ports.md import MdArray, MemberState
 from vastskyd.ports.transport import LegPath
 
 
@@ -40,26 +40,49 @@ def path_to_search(
 def is_logged(leg: ObservedLeg, observed: ObservedDevices) -> bool:
     """Returns whether md reads none of the mask's ranges any more, so it only holds writes."""
     array = observed.array_with(leg)
-    logged = () if array is None else array.bad_blocks.get(kernel_name(leg.device), ())
-    return not without_ranges(leg.masked, logged)
+    return not without_ranges(leg.masked, () if array is None else _log_of(leg, array))
 
 
 def endangered(
-    volume: VolumeSpec, segment: SegmentSpec, extent: ExtentId, observed: ObservedDevices
+    volume: VolumeSpec,
+    segment: SegmentSpec,
+    extent: ExtentId,
+    masks: Mapping[ExtentId, tuple[Range, ...]],
+    observed: ObservedDevices,
 ) -> list[ObservedLeg]:
-    """Returns the returning legs of which this leg is the only source. When md logs a block during
-    a rebuild, it also writes garbage there (drivers/md/raid1.c, sync_request_write), over what may
-    be the last good copy. It skips a block that is logged already."""
+    """Returns the targets of rebuilds that must take no I/O while this leg has its mask. `masks`
+    has the present and imminent masks of the segment's legs.
+
+    When md logs a block during a rebuild, it also writes garbage there (drivers/md/raid1.c,
+    sync_request_write), over what may be a returning leg's last good copy. It skips a block that is
+    logged already. But if only some sources have logged it, Linux 6.12 abandons the whole request
+    (block/badblocks.c, _badblocks_set). Once md has met the mask, all of them have the entry.
+    """
     if (array := observed.array(volume.id, segment)) is None:
         return []
-    whole = (
-        leg for leg in observed.members(array) if member_state(array, leg) is MemberState.IN_SYNC
-    )
-    if [leg.name.extent for leg in whole if leg.queues_io] != [extent]:
+    sources = {
+        leg.name.extent: leg
+        for leg in observed.members(array)
+        if member_state(array, leg) is MemberState.IN_SYNC
+    }
+    if (own := sources.get(extent)) is None:
         return []
-    behind = (leg for leg in segment.legs if leg.state is LegState.BEHIND and leg.extent != extent)
-    found = (observed.leg(leg.extent, volume.epoch) for leg in behind)
+    unlogged = without_ranges(masks[extent], _log_of(own, array))
+    others = {name: leg for name, leg in sources.items() if name != extent}
+    lacking = merged(r for n in others for r in (*_log_of(others[n], array), *masks.get(n, ())))
+    if segment.parity is None and intersection(unlogged, lacking):
+        states = {LegState.BEHIND, LegState.REBUILDING}
+        targets = [leg for leg in segment.legs if leg.state in states and leg.extent not in sources]
+    elif own.queues_io and not any(leg.queues_io for leg in others.values()):
+        targets = [e for e in segment.legs if e.state is LegState.BEHIND and e.extent != extent]
+    else:
+        return []
+    found = (observed.leg(leg.extent, volume.epoch) for leg in targets)
     return [leg for leg in found if leg and (leg.queues_io or observed.works(leg))]
+
+
+def _log_of(leg: ObservedLeg, array: MdArray) -> tuple[Range, ...]:
+    return array.bad_blocks.get(kernel_name(leg.device), ())
 
 
 def may_mask(
