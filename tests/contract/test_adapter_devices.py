@@ -31,8 +31,8 @@ def arrays() -> list[str]:
 
 
 def parts() -> list[str]:
-    uuids = (sysfs.attribute(path) or "" for path in sysfs.BLOCK.glob("dm-*/dm/uuid"))
-    return [*filter(AdapterName.parse, uuids), *arrays()]
+    """sysfs would omit a device without a table."""
+    return [*(name for name, _ in ioctl.list_devices(["VASTSKY-ADAPTER-"])), *arrays()]
 
 
 def queue(device: str, attribute: str) -> str | None:

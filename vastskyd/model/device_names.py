@@ -447,6 +447,10 @@ class AdapterName(msgspec.Struct, frozen=True):
         return f"VASTSKY-ADAPTER-{self.below}-{part}"
 
     @staticmethod
+    def of_part(dm_name: str) -> "AdapterName":
+        return AdapterName(dm_name.removeprefix(ADAPTER_NAME_PREFIX).partition("-")[0])
+
+    @staticmethod
     @lru_cache(_CACHE_SIZE)
     def parse(dm_uuid: str) -> "AdapterName | None":
         """Returns the name for the UUID of any of its devices."""

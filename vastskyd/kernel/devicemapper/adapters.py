@@ -256,10 +256,11 @@ def discard_above(kernel_name: str) -> None:
         discard(adapter)
 
 
-def collect(kernel_names: Iterable[str]) -> None:
+def collect(parts: Iterable[tuple[str, int]]) -> None:
     """Removes the unused ones among these parts of adapters, in the background. They remain after a
-    crash of vastskyd, or if udev has kept them open."""
-    unused = {_adapter_named(name) for name in kernel_names if _is_unused(name)}
+    crash of vastskyd, or if udev has kept them open. Each has its name and minor number, because a
+    device is in sysfs only once it has had a table (dm_setup_md_queue in drivers/md/dm.c)."""
+    unused = {AdapterName.of_part(name) for name, minor in parts if _is_unused(f"dm-{minor}")}
     if unused and _collecting.acquire(blocking=False):
         try:
             threading.Thread(target=_discard_all, args=(unused,), daemon=True).start()
@@ -271,9 +272,9 @@ def _is_unused(kernel_name: str) -> bool:
     return not _holders(attributes.array_of(kernel_name) or kernel_name)
 
 
-def _discard_all(adapters: Iterable[AdapterName | None]) -> None:
+def _discard_all(adapters: Iterable[AdapterName]) -> None:
     try:
-        for adapter in filter(None, adapters):
+        for adapter in adapters:
             # The holder of the lock may be waiting for a hung disk.
             if (its := lock(adapter.dm_name())).acquire(blocking=False):
                 with ExitStack() as stack, suppress(OSError, VastskyError):

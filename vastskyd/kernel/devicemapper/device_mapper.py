@@ -416,7 +416,7 @@ def _devices(uuids: Collection[str] | None) -> tuple[DmDevice, ...]:
 def _listed(uuid_prefix: str) -> list[DmDevice | None]:
     found = ioctl.list_devices([uuid_prefix])
     parts = {(name, minor) for name, minor in found if name.startswith(ADAPTER_NAME_PREFIX)}
-    adapters.collect(f"dm-{minor}" for _, minor in parts)
+    adapters.collect(parts)
     return [_device(*each) for each in found - parts]
 
 
