@@ -26,6 +26,7 @@ PLACES = "head heads keep mount_point near standby target"
 PARTS_OF_THE_SUBJECT = """
     bucket buckets snapshot user AddStoreKey.name CreateSnapshot.name RemoveStoreKey.name
     client EndShareSessions.path ListShareSessions.path SalvageVolume.source
+    CreateShare.path SetShare.path ShareVolume.path
 """
 NEED_CONTROL_OF_THE_CLUSTER = """
     abandon cluster managers peers InitCluster.node JoinCluster.node SetStandbyManager.node
