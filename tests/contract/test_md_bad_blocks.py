@@ -162,6 +162,7 @@ async def test_a_list_shows_an_overwrite_that_a_full_log_hides(stack: Stack) -> 
     await start(stack, 1, 2)
     for offset in (FAR, FAR + 4096, FAR + 8192):
         log(stack, member, offset)
+    await md.store_bad_blocks(stack.array)  # md does not store entries from sysfs by itself
     await list_blocks(stack, member, FAR, FAR + 4096, FAR + 8192)
     for number in range(511):
         log(stack, member, number * 8192)
