@@ -24,4 +24,5 @@ def test_every_lasting_field_of_a_volume_is_described() -> None:
 def test_every_field_of_a_service_is_described_unless_secret_or_constant() -> None:
     described = re.findall(r"\.(\w+)", inspect.getsource(changed_settings._of_serving))
     fields = {f for kind in (Serving, Share, NfsNetwork, ShareUser) for f in kind.__struct_fields__}
-    assert fields - {*described} == {"secret", "nt_hash", "user", "uid", "store", "streams", "fsid"}
+    omitted = {"secret", "nt_hash", "user", "uid", "store", "streams", "fsid", "adoption"}
+    assert fields - {*described} == omitted

@@ -301,7 +301,9 @@ async def test_a_failed_write_that_was_never_reported_costs_nothing(cluster: Sim
     cluster.world.kill_daemon("h1", 60)
     for leg in legs:
         leg.media.full = True
-    assert not await cluster.checker.write("h1", "v", BAD)
+    write = cluster.spawn(cluster.checker.write("h1", "v", BAD))
+    await asyncio.wait([write], timeout=20)
+    assert not write.done()
     cluster.world.power_cut("h1")
     for leg in legs:
         leg.media.full = False

@@ -25,9 +25,9 @@ from vastskyd.model.units import MIB
 Start = Callable[[SimCluster], Awaitable[tuple[Job, str]]]
 
 
-def starting(request: Record, needs: str, *, attach: bool = True) -> Start:
+def starting(request: Record, needs: str, *, attach: bool = True, copies: int = 3) -> Start:
     async def start(cluster: SimCluster) -> tuple[Job, str]:
-        await cluster.create(size_bytes=16 * MIB, copies=3)
+        await cluster.create(size_bytes=16 * MIB, copies=copies)
         if attach:
             await cluster.attach(head="h2")
         cluster.world.freeze(needs)
@@ -157,7 +157,7 @@ STARTS: list[tuple[JobKind, Start]] = [
     (JobKind.SCRUB, starting(requests.ScrubVolume(volume="v"), "h2")),
     (JobKind.CHANGE, starting(requests.SetCopies(volume="v", copies=2), "h2")),
     (JobKind.CHANGE, starting(requests.SetLayout(volume="v", layout=Layout.MIRROR), "s2")),
-    (JobKind.GROW, starting(requests.GrowVolume(volume="v", size_bytes=32 * MIB), "s2")),
+    (JobKind.GROW, starting(requests.GrowVolume(volume="v", size_bytes=32 * MIB), "s2", copies=2)),
     (JobKind.GROW, starting(requests.GrowVolume(volume="v", size_bytes=32 * MIB), "h2")),
     (JobKind.SNAPSHOT, starting(requests.CreateSnapshot(volume="v", name="a"), "h2")),
     (JobKind.CLONE, starting(requests.CloneVolume(volume="v", name="w"), "h2")),

@@ -11,7 +11,6 @@ import msgspec
 from vastskyd.head.backup_runs import BackupRuns
 from vastskyd.head.service import DEAD_AFTER_S, HeadRole
 from vastskyd.head.standby_checks import StandbyChecks
-from vastskyd.manager.issuer import Issuer
 from vastskyd.manager.leadership.member_monitor import MemberMonitor, check_member
 from vastskyd.manager.state.policy import Policy
 from vastskyd.model.ages import Terms
@@ -37,6 +36,7 @@ from vastskyd.model.protocol.host_inventory import HostInventory
 from vastskyd.model.record import Record
 from vastskyd.model.state.desired_state import NodeDesiredState
 from vastskyd.node.agent import NodeAgent
+from vastskyd.node.host_ports import Ports
 from vastskyd.node.joining.history_exchange import HistoryExchange
 from vastskyd.node.joining.second_cluster import SecondClusterSearch
 from vastskyd.node.manager_client import NO_MANAGER, ManagerClient
@@ -45,15 +45,9 @@ from vastskyd.node.pair.former_records import FormerRecords
 from vastskyd.node.peers_with_self import PathRequest, PeersWithSelf
 from vastskyd.node.shutdown.departure import Departure
 from vastskyd.node.shutdown.dependent_heads import DependentHeads
-from vastskyd.ports.backup_runner import BackupRunner
-from vastskyd.ports.disks import Disks, Smart
-from vastskyd.ports.host import Clock, DesiredStateMemory, GenerationMemory, Kernel, LegStartMemory
-from vastskyd.ports.pair import PairPorts
-from vastskyd.ports.peers import ClusterFinder, Handler, Peers
+from vastskyd.ports.peers import Handler
 from vastskyd.ports.route_monitor import RouteMonitor
 from vastskyd.ports.shared_records import ManagerMembers, SharedRecords
-from vastskyd.ports.store import DatabaseFile
-from vastskyd.ports.transport import Target
 from vastskyd.ports.volume_target import ServedVolume
 from vastskyd.ports.watchdog import Watchdog
 from vastskyd.storage.no_disks import NoDisks
@@ -61,7 +55,6 @@ from vastskyd.storage.service import StorageRole
 from vastskyd.storage.wiper import WIPE_CHUNK_BYTES
 
 if TYPE_CHECKING:
-    from vastskyd.manager.certificates import ClusterCa
     from vastskyd.manager.leadership.supervisor import ManagerSupervisor
     from vastskyd.node.pair.role import PairRole
 
@@ -83,29 +76,6 @@ _StorageRequest = (
     | peer_requests.FindBadSectors
     | peer_requests.ExtentRequest
 )
-
-
-class Ports(msgspec.Struct, frozen=True):
-    """The host's implementations of all ports. Only a manager has `database` and `issuer`, and
-    `shared` if there are several."""
-
-    kernel: Kernel
-    exports: Target
-    disks: Disks
-    smart: Smart
-    backups: BackupRunner
-    peers: Peers
-    clock: Clock
-    database: DatabaseFile | None = None
-    issuer: Issuer | None = None
-    shared: SharedRecords | None = None
-    members: ManagerMembers | None = None
-    generation: GenerationMemory | None = None
-    head_memory: DesiredStateMemory | None = None
-    leg_starts: LegStartMemory | None = None
-    ca: "ClusterCa | None" = None
-    pair: PairPorts | None = None
-    finder: ClusterFinder | None = None
 
 
 class Tuning(msgspec.Struct, frozen=True):

@@ -38,10 +38,11 @@ from vastskyd.model.protocol.levels import LEVEL, OLDEST, describe_outdated
 from vastskyd.model.record import Record
 from vastskyd.node import bootstrap
 from vastskyd.node.certificate_renewal import Certificates
-from vastskyd.node.cluster_node import ClusterNode, Ports
+from vastskyd.node.cluster_node import ClusterNode
 from vastskyd.node.credentials import Credentials
 from vastskyd.node.export_certificates import ServerCertificates
 from vastskyd.node.head_memory import DesiredStateFile, LegStartFiles
+from vastskyd.node.host_ports import Ports
 from vastskyd.node.joining import from_disks, rejoin
 from vastskyd.node.joining.first_boot import join_with_credential
 from vastskyd.node.joining.foreign_volumes import refuse_foreign_volumes

@@ -14,7 +14,8 @@ from vastskyd.model.cluster.network import EXPORT_PORT_FIRST
 from vastskyd.model.cluster.records import Cluster, Encryption, Node, Role
 from vastskyd.model.ids import ClusterId, NodeId
 from vastskyd.model.protocol.levels import LEVEL
-from vastskyd.node.cluster_node import ClusterNode, Ports, Tuning
+from vastskyd.node.cluster_node import ClusterNode, Tuning
+from vastskyd.node.host_ports import Ports
 from vastskyd.ports.pair import PairPorts
 from vastskyd.simulator.loop import EPOCH_S
 from vastskyd.simulator.peers import PORT

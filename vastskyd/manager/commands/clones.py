@@ -127,7 +127,7 @@ def _check_enough_hosts(context: PlanningContext, clone: Volume) -> None:
     """Raises a new volume's NoSpaceError. Only inherited copies may outnumber the hosts."""
     if count_enrolled(context, context.failure_domain, clone.copies) < clone.copies:
         policy = placement_policy(context, clone.copies, clone.layout)
-        place_volume(align_up(clone.size_bytes), context.free_spaces(), policy)
+        place_volume(align_up(clone.size_bytes), list(context.free_spaces()), policy)
 
 
 def _with_options(
