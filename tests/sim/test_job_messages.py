@@ -76,7 +76,7 @@ async def rebuild(cluster: SimCluster) -> tuple[Job, str]:
 
 
 async def compact(cluster: SimCluster) -> tuple[Job, str]:
-    await cluster.do(requests.CreateVolume(name="w", size_bytes=8 * MIB, copies=3, thin=True))
+    await cluster.do(requests.CreateVolume(name="w", size_bytes=8 * MIB, copies=2, thin=True))
     return await starting(requests.CompactVolume(volume="w"), "s2", attach=False)(cluster)
 
 
