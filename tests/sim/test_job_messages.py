@@ -151,7 +151,12 @@ STARTS: list[tuple[JobKind, Start]] = [
     (JobKind.REBUILD, rebuild),
     (JobKind.RELOCATE, relocate),
     (JobKind.REBALANCE, rebalance),
-    (JobKind.CREATE, starting(requests.CreateVolume(name="w", size_bytes=8 * MIB, copies=3), "s2")),
+    (
+        JobKind.CREATE,
+        starting(
+            requests.CreateVolume(name="w", size_bytes=8 * MIB, layout=Layout.RAID5, legs=3), "s2"
+        ),
+    ),
     (JobKind.ATTACH, starting(requests.AttachVolume(volume="v", head=H2), "h2", attach=False)),
     (JobKind.DETACH, starting(requests.DetachVolume(volume="v"), "h2")),
     (JobKind.SCRUB, starting(requests.ScrubVolume(volume="v"), "h2")),

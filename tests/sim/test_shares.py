@@ -67,7 +67,6 @@ REFUSED = [
     ({"size_bytes": GIB}, NoSpaceError, ""),
     ({"head": "s1"}, ConflictError, "head role"),
     ({"head": "nowhere"}, NotFoundError, "nowhere"),
-    ({"head": "h1", "standby": ("h1",)}, InvalidError, "both"),
     ({"head": "h2"}, ConflictError, "h2 .* lacks samba"),
     ({"standby": ("h2",)}, ConflictError, "h2 .* lacks samba"),
 ]

@@ -48,7 +48,7 @@ ALONE = (
     "stock-services",
 )
 """These measure reaction times, or need two cores."""
-HEAVY_ON_QEMU = ("contract-thin",)  # three busy guests; the other contracts have two
+HEAVY_ON_QEMU = ("contract-dm", "contract-thin")  # three busy guests; the others have two
 
 
 def select(inventory: Inventory, scenario: str) -> list[str]:
