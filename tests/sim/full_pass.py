@@ -36,6 +36,7 @@ def compared() -> Iterator[None]:
     apply_rules = Manager._apply_rules
     passed_s: WeakKeyDictionary[Manager, float] = WeakKeyDictionary()
     rechecked_s: WeakKeyDictionary[Manager, float] = WeakKeyDictionary()
+    skews_s: WeakKeyDictionary[Manager, float] = WeakKeyDictionary()
     overlooked: list[str] = []
     # Weak, because each comparison creates a builder of its own.
     told: WeakKeyDictionary[DesiredStateBuilder, dict[NodeId, NodeDesiredState]] = (
@@ -44,11 +45,15 @@ def compared() -> Iterator[None]:
 
     async def checked(manager: Manager) -> None:
         recheck_s, wall_s = manager._recheck_s, manager._clock.now_s()
+        skew_s = wall_s - manager._clock.monotonic_s()
         await reconcile_pending(manager)
         if manager._recheck_s != recheck_s or manager not in rechecked_s:
-            rechecked_s[manager] = wall_s
+            rechecked_s[manager], skews_s[manager] = wall_s, skew_s
+        if abs(skew_s - skews_s[manager]) > 1:  # a step of the clock is left to the next recheck
+            skews_s[manager] = math.inf
+        is_comparable = not overlooked and skews_s[manager] < math.inf
         # Schedules and scrubs that have become due since the last recheck are left to the next.
-        if not overlooked and _overlooked(manager, passed_s[manager], manager._clock.now_s()):
+        if is_comparable and _overlooked(manager, passed_s[manager], manager._clock.now_s()):
             overlooked.extend(_overdue(manager, passed_s[manager], rechecked_s[manager]))
         if not overlooked:
             overlooked.extend(_told_wrongly(manager, told.get(manager._sender._desired, {})))

@@ -24,6 +24,7 @@ LOW_LIMITS = {
     "manager.commands.dispatch.REMEMBERED_MAX": 1,
     "manager.commands.join._EXPIRED_KEPT_S": 0.0,
     "manager.features.backups.state.REPOSITORIES_MAX": 1,
+    "manager.features.shares.exports._REMEMBERED_MAX": 1,
     "manager.rules.hosts.disk_discovery.RETIRED_MAX": 1,
     "manager.rules.hosts.revocation.REVOKED_MAX": 1,
     "manager.rules.stalls.DROPOUT_WINDOW_S": 10.0,
@@ -54,6 +55,7 @@ def growth(life: Life) -> dict[str, list[int]]:
             stack.enter_context(patch(f"vastskyd.{name}", limit))
         found = loop.run(main())
     sizes = {name: [each[name] for each in found] for name in found[-1]}
+    sizes.pop("DeviceChanges.signalled", None)  # each pass replaces it, from `_events`
     return {n: s for n, s in sizes.items() if all(a < b for a, b in itertools.pairwise(s))}
 
 

@@ -23,7 +23,7 @@ async def add_damaged_follower(cluster: SimCluster, name: str) -> None:
 @simulated(three_hosts)
 async def test_follower_that_is_being_created_delays_no_failover(cluster: SimCluster) -> None:
     await start(cluster, "service")
-    await must(cluster, "volume create new 2G --copies 3 --follow v --no-wait")
+    await must(cluster, "volume create new 2G --layout raid5 --legs 3 --follow v --no-wait")
     cluster.world.power_cut(SOURCE)
     await until_served(cluster, FIRST, "v", within_s=30)
     assert cluster.state_of("new").state is VolumeState.CREATING

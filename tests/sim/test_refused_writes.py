@@ -49,3 +49,4 @@ async def test_writes_wait_until_the_manager_knows_of_the_lost_leg(cluster: SimC
     assert 1 in in_sync(cluster)
     assert await health(cluster, "degraded")
     await cluster.checker.read_all("n1", "v")
+    cluster.world.hosts["n1"].media[0].unwritable.clear()

@@ -7,6 +7,7 @@ from tests.sim.fixtures.disks import SPREAD, are_on, media_of, says, with_4kn_di
 from tests.sim.fixtures.volumes import at_the_end, attached, legs_on
 from tests.sim.shapes import simulated
 from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.records import Layout
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
 from vastskyd.simulator.kernel.disks import FakeMedia
@@ -42,7 +43,7 @@ async def test_on_4kn_disks_a_volume_is_made_and_rebuilt_among_these(cluster: Si
     cluster.world.power_cut("s2")
     await cluster.until("it is rebuilt", 300, lambda: are_on(cluster, "s3", "s4"))
     explained: views.Placement = await cluster.ask(
-        requests.ExplainPlacement(size_bytes=16 * MIB, copies=3)
+        requests.ExplainPlacement(size_bytes=16 * MIB, layout=Layout.RAID5, legs=3)
     )
     assert (explained.fits, explained.largest_bytes) == (False, 0)
     assert "all disks of a volume have the same sector size" in explained.reason

@@ -1,5 +1,7 @@
 """Both sides of a recovery have written to a volume, and both histories are kept."""
 
+import asyncio
+
 import pytest
 
 from tests.sim.fixtures.majorities import (
@@ -170,6 +172,7 @@ async def test_deletion_on_the_old_side_never_deletes_the_recovered_volume(clust
 @simulated(three_hosts)
 async def test_disk_of_a_later_history_is_not_overwritten_by_the_old_cluster(cluster):
     await diverge(cluster, without="n3")
+    await asyncio.sleep(1)  # the disk records the lost leg only after the manager's commit
     power_cut(cluster, "n1")
     cluster.world.stores["n1"].lose()
     cluster.manager = "n2"
