@@ -107,7 +107,7 @@ class _Watch:
         self._devices: dict[str, set[float]] = {}
         self._disturbed_s = self._changed_s = self._wiped_s = self._skew_s = 0.0
         self._sampled_s = self._revision = 0.0
-        self._samplings = 0
+        self._samplings = self._generations = 0
         self._manager: Manager | None = None
 
     @contextlib.contextmanager
@@ -203,6 +203,10 @@ class _Watch:
         if abs((skew_s := context.wall_s - context.monotonic_s) - self._skew_s) > 1:
             self._skew_s = skew_s
             self._disturb()
+        generations = sum(each.generation for each in context.records.disks.values())
+        if generations != self._generations and _has_running_jobs(context.records):
+            self._devices.pop(_SENDING, None)  # a copy's writes advance the generations too
+        self._generations = generations
         if manager._sender.revision != self._revision:
             self._revision = manager._sender.revision
             self._busy(self._devices, _SENDING)
