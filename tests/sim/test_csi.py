@@ -137,7 +137,8 @@ def test_thin_clone_is_returned_only_with_its_space(run: Run, fits: bool) -> Non
             await cloning
             assert len(cluster.state_of("c").segments) > len(first)
         else:
-            cluster.world.power_cut("s3")
+            for host in ("s2", "s3"):  # two of three copies would suffice
+                cluster.world.power_cut(host)
             with pytest.raises(errors.NoSpaceError, match="clone c is deleted"):
                 await cloning
 

@@ -150,7 +150,9 @@ def test_stopping_the_standby_s_daemon_ends_the_long_hold_and_costs_no_fence():
     scenario(story, fenced=True)
 
 
-def test_a_commit_that_the_fenced_manager_never_acted_on_causes_no_second_volume():
+def test_a_commit_that_the_fenced_manager_never_acted_on_causes_no_second_volume(monkeypatch):
+    monkeypatch.setattr("vastskyd.storage.disk_ages.ADVANCE_S", 3600.0)  # it would be committed
+
     async def story(site):
         former, standby = site.manager, site.standby
         site.devices.dead.add(standby)

@@ -72,7 +72,11 @@ def fewer_legs_hint(policy: PlacementPolicy, domains: int) -> str:
 
 def with_set_command(hint: str, volume: str) -> str:
     """Adapts a hint that ends in `fewer_legs_hint` to an existing volume."""
-    return re.sub(r"\((--copies \d)\)", rf"(`vastskyctl volume set {volume} \1`)", hint)
+    return re.sub(
+        r"\(--copies (\d)\)",
+        lambda found: f"(`vastskyctl volume set {volume} --copies {found[1]}`)",
+        hint,
+    )
 
 
 def _share(policy: PlacementPolicy) -> str:
