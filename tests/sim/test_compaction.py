@@ -29,8 +29,9 @@ IQN = "iqn.2026-01.org.example:client"
 
 
 def kept_settings(cluster: SimCluster) -> dict[str, object]:
-    """The identity is stored only when it differs from the id."""
-    return {name: replace(each, identity="") for name, each in settings(cluster).items()}
+    """The identity is stored only when it differs from the id. An export's copy is marked."""
+    found = settings(cluster).items()
+    return {name: replace(each, identity="", exported=False) for name, each in found}
 
 
 async def prepare(cluster: SimCluster, *, thin: bool, grains: int = 4) -> None:
