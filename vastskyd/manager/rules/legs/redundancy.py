@@ -9,6 +9,7 @@ import msgspec
 from vastskyd.manager.rules.legs.bad_sectors import mirror_obstacle
 from vastskyd.manager.rules.legs.copy_budget import CopyBudget, disks_of
 from vastskyd.manager.rules.legs.hung_disks import GIVE_UP_S, blocking_legs, hung_s
+from vastskyd.manager.state.clones import is_on_source
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
 from vastskyd.manager.state.first_reports import absence_limit_s
@@ -179,7 +180,13 @@ def _allowed_by_disks(
 def _is_counted(context: PlanningContext, first: Segment, segment: Segment) -> bool:
     """Returns whether a disk of the `first` segment has recorded that the volume has this one. It
     is not written before, so that a database rebuild can omit the segments that none counts."""
-    return not segment.index or is_journal(segment.index) or _is_recorded(context, first)
+    if not segment.index or is_journal(segment.index) or _is_recorded(context, first):
+        return True
+    # Until a clone is copied, only its future legs have disks, and the copy waits for this segment.
+    is_uncopied = any(is_on_source(context, leg) for leg in first.legs)
+    future = first.change.legs if first.change and is_uncopied else ()
+    statuses = filter(None, (extent_status(context, leg.extent) for leg in future))
+    return any(status.set_revision >= first.revision for status in statuses)
 
 
 def _is_recorded(context: PlanningContext, segment: Segment) -> bool:
