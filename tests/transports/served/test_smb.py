@@ -1,5 +1,6 @@
 """A share's Samba settings, and the real smbd started by the commands of vastsky-smb@.service."""
 
+import asyncio
 import re
 import string
 import subprocess
@@ -27,7 +28,7 @@ from vastskyd.model.errors import InvalidError
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.nt_hash import nt_hash
 from vastskyd.ports.volume_target import ServedVolume
-from vastskyd.transports.served import smb
+from vastskyd.transports.served import smb, smb_sessions
 
 
 @pytest.mark.parametrize("text", INJECTIONS)
@@ -124,20 +125,25 @@ def test_the_server_sees_only_its_own_files_and_versions(server: Server) -> None
 
 
 @pytest.mark.long
-def test_reload_applies_users_and_disconnects_only_removed_ones(server: Server) -> None:
-    alice, bob = server.session("alice%first"), server.session("bob%second")
-    assert "blocks available" in listing(alice)
-    assert "blocks available" in listing(bob)
-    changed = ShareUser("alice", ALICE.uid, nt_hash("changed"))
-    server.reload(shared(changed, ShareUser("carol", 1000, nt_hash("third"))))
-    for login in ("alice%changed", "carol%third"):
-        assert "blocks available" in server.ask(login, "ls")
+def test_reload_ends_only_the_sessions_of_former_passwords(server: Server) -> None:
+    def users() -> list[str]:
+        return sorted(each.user for _, each in asyncio.run(smb_sessions.sessions(server, ID)))
+
+    carol = ShareUser("carol", 1000, nt_hash("third"))
+    server.reload(shared(ALICE, BOB, carol))
+    clients = [server.session(each) for each in ("alice%first", "bob%second", "carol%third")]
+    assert all("blocks available" in listing(each) for each in clients)
+    assert "LOGON_FAILURE" in server.ask("carol%mistyped", "ls")
+    server.reload(shared(ShareUser("alice", ALICE.uid, nt_hash("changed")), carol))
+    block_until(lambda: users() == ["carol"])
     for login in ("alice%first", "bob%second"):
         assert "LOGON_FAILURE" in server.ask(login, "ls")
-    block_until(lambda: "NT_STATUS" in listing(bob))
+    alice = server.session("alice%changed")
     assert "blocks available" in listing(alice)
+    server.reload(shared(ShareUser("alice", ALICE.uid, nt_hash("changed")), BOB, carol))
+    assert all("blocks available" in listing(each) for each in (alice, clients[2]))
     server.reload(shared())
-    block_until(lambda: "NT_STATUS" in listing(alice))
+    block_until(lambda: not users())
 
 
 @pytest.mark.long

@@ -107,7 +107,7 @@ def password(
     """Change a user's password.
 
     The command prompts for the password, or reads it from standard input if that is not a terminal.
-    Existing sessions continue until `share disconnect` ends them.
+    A different password ends the user's sessions, which can lose unsaved changes.
 
     \b
     Example:

@@ -168,7 +168,7 @@ class AddShareUser(PasswordRequest):
 
 
 class SetSharePassword(PasswordRequest):
-    """Changes the password of a share's SMB user."""
+    """Changes the password of a share's SMB user, and ends the sessions of the former one."""
 
 
 class RemoveShareUser(JobRequest):
