@@ -25,6 +25,7 @@ from tests.sim.fixtures.recovery import RECORDED_S, lose, recover
 from tests.sim.fixtures.replicas import Replica, apart, replaced, replicas, unreadable
 from tests.sim.fixtures.services import problems
 from tests.sim.shapes import simulated
+from vastskyd.manager.rules.legs.copy_budget import CopyBudget
 from vastskyd.manager.state.context import DEAD_S
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Layout
@@ -92,6 +93,51 @@ async def test_its_dead_host_is_neither_removed_nor_replaced(cluster: SimCluster
     await until_job_says(cluster, job, "last copy")
     await cluster.ask(DISCARD)
     assert (await cluster.job(job)).state == "done"
+
+
+async def pull_during_a_rebuild(cluster: SimCluster, monkeypatch) -> tuple[Replica, Replica]:
+    """Returns the source of a rebuild that waits for its turn, and the kept leg."""
+    source, kept = await replicas(cluster)
+    monkeypatch.setattr(CopyBudget, "take", lambda *_, **__: False)
+    cluster.world.hosts[kept.disk.node].pull(kept.media.serial)
+    await replaced(cluster, kept)
+    return source, kept
+
+
+@simulated(apart)
+async def test_it_is_not_forgotten_before_the_rebuild_has_found_the_loss(cluster, monkeypatch):
+    source, kept = await pull_during_a_rebuild(cluster, monkeypatch)
+    source.damage(BAD)
+    with pytest.raises(BusyError, match="may have a bad sector"):
+        await cluster.ask(requests.RetireDisk(disk=kept.disk.id))
+    cluster.world.power_cut(kept.disk.node)
+    await asyncio.sleep(2 * DEAD_S)
+    with pytest.raises(ConflictError, match="may have a bad sector"):
+        await remove(cluster, kept.disk.node)
+    job = await cluster.start_job(requests.ReplaceNode(node=kept.disk.node))
+    await until_job_says(cluster, job, "may have a bad sector")
+    await cluster.ask(requests.CancelJob(job=job.id))
+    monkeypatch.undo()
+    await until_lost(cluster)
+    cluster.power_on(kept.disk.node)
+    await plug_in(cluster, kept)
+    await cluster.until("it is rebuilt", 60, cluster.redundant)
+    await cluster.do(requests.SalvageVolume(volume="v"))
+    assert not await unreadable(cluster)
+
+
+@pytest.mark.parametrize("end", ["rebuilt", "discarded"])
+@simulated(apart)
+async def test_a_needless_one_only_delays_a_retirement(cluster, monkeypatch, end: str) -> None:
+    _, kept = await pull_during_a_rebuild(cluster, monkeypatch)
+    if end == "rebuilt":
+        monkeypatch.undo()
+        await cluster.until("it is rebuilt", 600, cluster.redundant)
+    else:
+        await cluster.ask(DISCARD)
+    await cluster.do(requests.RetireDisk(disk=kept.disk.id))
+    assert kept.disk.id not in cluster.state().disks
+    monkeypatch.undo()
 
 
 @simulated(lambda: SimCluster(1, {name: APART[name] for name in ("h1", "s1", "s2")}))

@@ -10,7 +10,7 @@ MUTANTS = (
         "last-copy-retired",
         "a disk that keeps the last copy of a block is retired when it is unplugged",
         "vastskyd/manager/rules/hosts/disk_retirement.py",
-        ("if last_copy_error(context, disk):", "if False:"),
+        ("if forgetting_error(context, disk):", "if False:"),
         _KEPT + "its_disk_is_in_use_until_it_is_discarded",
     ),
     mutant(
@@ -19,6 +19,13 @@ MUTANTS = (
         "vastskyd/manager/rules/hosts/nodes.py",
         ("check_kept_legs(context, disk, ConflictError)", "pass"),
         _KEPT + "its_dead_host_is_neither_removed_nor_replaced",
+    ),
+    mutant(
+        "second-copy-forgotten",
+        "a kept leg is forgotten before the rebuild has read the only other replica",
+        "vastskyd/manager/state/kept_legs.py",
+        ("if _has_one_replica(v, extent.segment)}", "if False}"),
+        _KEPT + "it_is_not_forgotten_before_the_rebuild_has_found_the_loss",
     ),
     mutant(
         "last-copy-stale-leg-removed",

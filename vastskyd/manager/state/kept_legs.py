@@ -56,11 +56,9 @@ def has_lost_data(context: PlanningContext, volume: Volume | None, index: int) -
 def has_failing_source(context: PlanningContext, volume: Volume, index: int) -> bool:
     """Returns whether the segment's only in-sync leg cannot be read. Without a bad block log, a
     rebuild stops at a bad sector, and no range is reported as lost."""
-    if not _lacks_legs(volume, index):
+    if not _has_one_replica(volume, index):
         return False
     segment = volume.segments[index]
-    if segment.parity or len(segment.in_sync()) != 1:
-        return False
     status = leg_statuses(context, volume).get(segment.in_sync()[0])
     fails = status is not None and (status.broken or status.condition is LegCondition.HELD)
     return segment.unreadable or fails
@@ -213,8 +211,31 @@ def last_copy_error(context: PlanningContext, disk: Disk) -> BusyError | None:
     )
 
 
+def forgetting_error(context: PlanningContext, disk: Disk) -> BusyError | None:
+    """Returns why the disk must not be forgotten. That includes the time until a rebuild has read
+    the only other replica. The kept leg of a parity segment cannot be salvaged."""
+    if error := last_copy_error(context, disk):
+        return error
+    kept = kept_on(context.records, disk)
+    names = sorted({v.name for v, extent in kept if _has_one_replica(v, extent.segment)})
+    if not names:
+        return None
+    return BusyError(
+        f"{disk_name(disk)} keeps a replaced leg of {join_names(names)}, whose only in-sync leg may"
+        " have a bad sector",
+        hint="wait until the rebuild has ended (`vastskyctl job list --running`); or give the"
+        f" replaced leg up with {discard_command(names[0])}",
+    )
+
+
+def _has_one_replica(volume: Volume, index: int) -> bool:
+    if not _lacks_legs(volume, index):
+        return False
+    return not volume.segments[index].parity and len(volume.segments[index].in_sync()) == 1
+
+
 def last_copy_note(context: PlanningContext, disk: Disk) -> str:
-    error = last_copy_error(context, disk)
+    error = forgetting_error(context, disk)
     return "" if error is None else Lack(f"{error.message}; {error.hint}")
 
 

@@ -15,9 +15,9 @@ from vastskyd.manager.rules.legs.migration import legs_on, outlook, volumes_with
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.extension import CANCELLED
 from vastskyd.manager.state.kept_legs import (
+    forgetting_error,
     kept_note,
     kept_on,
-    last_copy_error,
     last_copy_note,
 )
 from vastskyd.manager.state.leg_status import leg_statuses
@@ -104,8 +104,8 @@ def check_sole_data(context: PlanningContext, disk: Disk) -> None:
 
 
 def check_kept_legs(context: PlanningContext, disk: Disk, error: type[VastskyError]) -> None:
-    """Refuses to forget the last copy of a lost block, and warns of other kept legs."""
-    if found := last_copy_error(context, disk):
+    """Refuses to forget what may be the last copy of a block, and warns of other kept legs."""
+    if found := forgetting_error(context, disk):
         raise error(found.message, hint=found.hint)
     if names := sorted({volume.name for volume, _ in kept_on(context.records, disk)}):
         context.warn_always(
@@ -201,7 +201,7 @@ def _continue_retirement(context: PlanningContext, disk: Disk) -> None:
     if disk.state is DiskState.ONLINE:
         disk = context.records.update(disk, state=DiskState.DRAINING)
     move_single_copies(context, legs_on(context, disk))
-    if last_copy_error(context, disk):
+    if forgetting_error(context, disk):
         return
     if legs_on(context, disk) or _is_being_wiped(context, disk):
         return

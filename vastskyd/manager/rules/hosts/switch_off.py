@@ -196,7 +196,7 @@ def _first_volume_without_legs(context: PlanningContext, node: Node) -> Iterator
 
 
 def _last_copies(context: PlanningContext, node: Node) -> list[str]:
-    """Names the node's first disk that may keep the last copy of a lost block."""
+    """Names the node's first disk that may keep the last copy of a block."""
     notes = (last_copy_note(context, disk) for disk in context.records.disks_of(node.id))
     return [note for note in notes if note][:1]
 
