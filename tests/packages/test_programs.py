@@ -21,7 +21,7 @@ REQUIRED = {
     ("bash", "bash"): "bash",
     ("dash", "bash"): "sh",
     ("coreutils", "coreutils"): "basename cat chmod chown cut dd env id install ln mkdir mv od"
-    " readlink realpath rm rmdir sleep stat tee timeout touch",
+    " readlink realpath rm rmdir sleep stat tee timeout touch tr",
     ("findutils", "findutils"): "find xargs",
     ("grep", "grep"): "grep",
     ("util-linux", "util-linux"): "blkid blockdev fallocate flock fsck fstrim nsenter prlimit"
@@ -40,7 +40,7 @@ REPORTED = {
     ("etcd-server", "etcd"): "etcd",  # by store/etcd/members.py
     ("vastsky-objects", "vastsky-objects"): "vastsky-objects",  # by served/objects.py
     ("nfs-kernel-server", "nfs-utils"): "exportfs nfsdcld rpc.mountd",  # by served/target.py
-    ("samba", "samba"): "net smbcontrol smbd",  # likewise; samba depends on its tools
+    ("samba", "samba"): "net smbcontrol smbd smbstatus",  # likewise; samba depends on its tools
     ("xfsprogs", "xfsprogs"): "xfs_growfs",  # by `require_to_grow` in served/steps/
     ("btrfs-progs", "btrfs-progs"): "btrfs",  # likewise
 }

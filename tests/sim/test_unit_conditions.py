@@ -38,6 +38,33 @@ async def test_a_condition_lasts_while_a_volume_is_served_at_its_path(cluster: S
     assert await guarded(cluster) == {}
 
 
+@simulated(lambda: SimCluster(1, TOGETHER, tuning=replace(TUNING, allowed_mount_points=("/data",))))
+async def test_an_own_mount_point_is_sealed_unless_it_is_a_services(cluster: SimCluster) -> None:
+    async def sealing() -> list[str]:
+        await asyncio.sleep(25)
+        hosts = cluster.world.hosts.items()
+        return [name for name, each in hosts if each.kernel.guards.sealed == ("/data",)]
+
+    await cluster.create()
+    await cluster.do(requests.AttachVolume(volume="v", head="n2"))
+    await cluster.ask(requests.SetStandby(volume="v", heads=("n3",)))
+    plain = requests.ServeMount(volume="v", mount_point="/data")
+    await cluster.ask(replace(plain, mkfs=True))
+    assert await sealing() == ["n2", "n3"]
+    await cluster.ask(requests.SetStandby(volume="v", heads=()))
+    cluster.world.kill_daemon("n3")
+    assert await sealing() == ["n2", "n3"], "its programs may still expect the volume"
+    await cluster.ask(requests.StopServing(volume="v"))
+    assert await sealing() == []
+    await cluster.ask(requests.SetStandby(volume="v", heads=("n3",)))
+    await cluster.ask(plain)
+    assert await sealing() == ["n2", "n3"]
+    await cluster.ask(replace(plain, units=("db.service",)))
+    assert await sealing() == []
+    await cluster.ask(requests.ServeMount(volume="v", no_units=True))  # to upgrade its package
+    assert await sealing() == []
+
+
 @simulated(lambda: SimCluster(1, TOGETHER, tuning=TUNING))
 async def test_status_reports_the_faults_of_a_guard(cluster: SimCluster) -> None:
     async def kinds() -> list[str]:

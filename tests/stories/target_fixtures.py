@@ -181,10 +181,13 @@ class RealTarget(FakeVolumeTarget):
     async def conditions(self):
         return await self._real.conditions() if self._head.is_booted else ()
 
-    async def guard(self, conditions):
+    async def sealed(self):
+        return await self._real.sealed() if self._head.is_booted else ()
+
+    async def guard(self, conditions, sealed):
         if not self._head.is_booted:
-            return await super().guard(())
-        return await self._on_head(self._real.guard(conditions))
+            return await super().guard((), ())
+        return await self._on_head(self._real.guard(conditions, sealed))
 
     async def pending(self, volume):
         return await self._on_head(self._real.pending(volume))

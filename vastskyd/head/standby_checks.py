@@ -67,6 +67,7 @@ class StandbyChecks:
     def set_mount_points(self, paths: tuple[str, ...]) -> None:
         self._mount_points = paths
         self._has_new_paths.set()
+        self._has_new_guards.set()
 
     def set_checklist(self, checklist: Checklist, digest: str) -> None:
         self._checklist = checklist
@@ -89,14 +90,17 @@ class StandbyChecks:
             self._publish(mount_points=states)
 
     async def follow_guards(self) -> None:
-        """Only the head's own settings let the manager keep one of its units from starting."""
+        """Only the head's own settings let the manager guard one of its units or paths."""
         with suppress(TimeoutError):
             async with asyncio.timeout(GUARDS_AGAIN_S):
                 await self._has_new_guards.wait()
         self._has_new_guards.clear()
         kept = [e for e in await self._target.conditions() if e not in self._checklist.released]
         latest = {each.unit: each for each in (*kept, *self._checklist.conditions)}
-        guards = await self._target.guard([latest[u] for u in self._allowed_units if u in latest])
+        conditions = [latest[each] for each in self._allowed_units if each in latest]
+        sealed = {*await self._target.sealed()} - {*self._checklist.opened}
+        sealed = sealed.union(self._checklist.sealed) - {each.path for each in conditions}
+        guards = await self._target.guard(conditions, sorted(sealed & {*self._mount_points}))
         if guards != self._report.guards:
             self._publish(guards=guards)
 

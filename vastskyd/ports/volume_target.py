@@ -208,10 +208,16 @@ class VolumeTarget(Protocol):
     async def conditions(self) -> tuple[UnitCondition, ...]:
         """Returns the conditions that `guard` has given to units. They survive a reboot."""
 
-    async def guard(self, conditions: Sequence[UnitCondition]) -> GuardReport:
+    async def sealed(self) -> tuple[str, ...]:
+        """Returns the paths that `guard` has sealed, or `serve` for a mount without units."""
+
+    async def guard(
+        self, conditions: Sequence[UnitCondition], sealed: Sequence[str]
+    ) -> GuardReport:
         """Gives units exactly these conditions, and makes the unused default mount points refuse
-        writes. No condition keeps `serve` from starting a unit. Heads call this every few seconds,
-        so it starts a process only for a change. It accesses no volume."""
+        writes. So do exactly the `sealed` paths, unless they have files. Nothing keeps `serve` from
+        starting a unit. Heads call this every few seconds, so it starts a process only for a
+        change. It accesses no volume."""
 
     async def serve(self, volume: ServedVolume) -> str:
         """Starts the steps that are not running, and then returns `ServiceStatus.idle`.

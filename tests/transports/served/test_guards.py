@@ -21,6 +21,7 @@ from vastskyd.transports.served.guards import Guards
 
 PLAIN = replace(ON_HOST, serving=replace(ON_HOST.serving, mount=Mount(create=True), units=()))
 CONDITION = UnitCondition(unit="db.service", path=MOUNT)
+OWN = "/srv/app/data"
 NO_FLAGS = "chattr() { return 1; }"
 
 
@@ -41,8 +42,8 @@ class GuardedHead(Head):
         if done.returncode:
             raise DeviceError(done.stdout)
 
-    def guard(self, *conditions: UnitCondition) -> GuardReport:
-        return asyncio.run(self.guards.apply(conditions))
+    def guard(self, *conditions: UnitCondition, sealed=()) -> GuardReport:
+        return asyncio.run(self.guards.apply(conditions, sealed))
 
     def takes_writes(self, path: str = MOUNT) -> bool:
         return bool(self.sh(f"(mkdir -p {path}/job && rmdir {path}/job && echo yes) 2>&- || :"))
@@ -117,6 +118,52 @@ def test_the_mount_point_of_another_account_is_sealed(head) -> None:
     assert not head.takes_writes("/srv/vastsky/own")
     unit = (UNITS / "vastsky-guard.service").read_text()
     assert "CAP_FOWNER" in unit, "chattr(1) needs it for another account's directory"
+
+
+@pytest.mark.parametrize("units", [(), ("db.service",)], ids=["plain", "service"])
+def test_only_a_plain_mount_seals_its_own_mount_point(head, device, units) -> None:
+    serving = replace(PLAIN.serving, mount=Mount(create=True, path=OWN), units=units)
+    head.directory.remove()
+    head.configure(replace(PLAIN, serving=serving), device)
+    assert head.step("mount_start") == ""
+    assert head.takes_writes(OWN)
+    assert head.guard().sealed == (() if units else (OWN,)), "its flag cannot be lifted yet"
+    head.sh(f"umount {OWN}")  # as in a crash
+    assert head.takes_writes(OWN) == bool(units)
+    head.directory.remove()
+    assert head.guard() == GuardReport()
+    assert head.takes_writes(OWN)
+
+
+def test_a_standby_head_seals_an_own_mount_point_unless_it_had_files(head) -> None:
+    head.sh("mkdir /srv/package /srv/other; touch /srv/package/file; ln -s other /srv/link")
+    paths = (OWN, "/srv/link", "/srv/package")
+    for _ in range(2):
+        assert head.guard(sealed=paths) == GuardReport(sealed=(OWN,))
+    assert head.runs == 1
+    assert [each for each in paths if not head.takes_writes(each)] == [OWN]
+    head.sh(f"chattr -i {OWN}; touch {OWN}/dump")
+    assert head.guard(sealed=paths).misplaced == (OWN,)
+    head.sh(f"rm -r {OWN}")
+    assert head.guard(sealed=paths) == GuardReport(sealed=(OWN,))
+    assert not head.takes_writes(OWN)
+    head.sh(f"sh {UNITS.parent}/packaging/remove-guards; [ ! -e /srv/vastsky ]")
+    assert head.takes_writes(OWN)
+
+
+def test_a_former_mount_point_does_not_prevent_a_mount_below_it(head, device) -> None:
+    head.directory.remove()
+    assert head.guard(sealed=("/srv/app",)).sealed == ("/srv/app",)
+    serving = replace(PLAIN.serving, mount=Mount(create=True, path=OWN))
+    head.configure(replace(PLAIN, serving=serving), device)
+    assert head.step("mount_start") == ""
+    assert head.guards.sealed() == (OWN,)
+
+
+def test_an_own_mount_point_that_cannot_be_sealed_is_reported(head) -> None:
+    head.stubs = NO_FLAGS
+    head.guard(sealed=(OWN,))
+    assert OWN in head.guard(sealed=(OWN,)).unsealed
 
 
 def test_conditions_are_written_changed_and_removed(head) -> None:

@@ -45,7 +45,7 @@ def test_the_directory_is_created_or_covered_but_never_removed(head, device):
     assert {"nosuid", "nodev", "noatime", "noexec"} <= set(options)
     head.sh(f"touch {PATH}/replicated")
     assert head.step("mount_stop") == ""
-    head.sh(f"touch {PATH}/local")
+    head.sh(f"chattr -i {PATH}; touch {PATH}/local")
     assert head.step("mount_start") == ""
     assert head.sh(f"ls {PATH}").split() == ["lost+found", "replicated"]
     assert head.step("mount_stop") == ""

@@ -9,7 +9,12 @@ from itertools import islice
 
 from msgspec.structs import replace
 
-from vastskyd.manager.derived.guards import conditions_by_head, released_conditions
+from vastskyd.manager.derived.guards import (
+    conditions_by_head,
+    opened_paths,
+    released_conditions,
+    sealed_by_head,
+)
 from vastskyd.manager.rules.readiness import HeadObstacle, obstacles, port_faults
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.space.shortage import join_names
@@ -41,7 +46,7 @@ def checklists(context: PlanningContext) -> dict[NodeId, SetChecklist]:
     stores = (nodes[each] for each in sorted(indexes.disks_of) if each in nodes)
     hosts = tuple(StorageHost(node=n.id, addresses=n.addresses, port=n.port) for n in stores)
     hosts_digest, found = digest_of(Checklist(hosts=hosts)), {}
-    conditions = conditions_by_head(context)
+    conditions, sealed = conditions_by_head(context), sealed_by_head(context)
     for head, node in nodes.items():
         status = context.node_status[head]
         if not (status.online and status.fresh and status.report and status.report.readiness):
@@ -53,6 +58,8 @@ def checklists(context: PlanningContext) -> dict[NodeId, SetChecklist]:
             ports=tuple(sorted(ports)),
             conditions=tuple(sorted(conditions[head] | conditions[alias])),
             released=released_conditions(context, head),
+            sealed=tuple(sorted(sealed[head] | sealed[alias])),
+            opened=opened_paths(context, head),
         )
         digest = digest_of(own) + hosts_digest if own != Checklist() else ""
         if digest != status.report.readiness.checklist:

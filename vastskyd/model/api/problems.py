@@ -449,7 +449,7 @@ class ProblemKind(StrEnum):
         "files-misplaced",
         Severity.WARNING,
         Remedy.SERVICES,
-        "A program has written below /srv/vastsky on a head that lacked the volume.",
+        "A program has written to a mount point on a head that lacked the volume.",
         phrases=("that were meant for a volume",),
     )
     MOUNT_UNGUARDED = Row(

@@ -63,6 +63,10 @@ class Checklist(SparseRecord):
     package is upgraded."""
     released: tuple[UnitCondition, ...] = ()
     """Those that it removes, because no volume is served at their paths."""
+    sealed: tuple[str, ...] = ()
+    """The paths from `--mount-point` that it makes immutable, unless a condition names them."""
+    opened: tuple[str, ...] = ()
+    """Those that it makes writable again, because no volume without units is served there."""
 
 
 class Unmet(SparseRecord):
@@ -140,6 +144,8 @@ class GuardReport(SparseRecord):
     """What keeps a head's programs from using its own disk instead of an absent volume."""
 
     conditions: tuple[UnitCondition, ...] = ()
+    sealed: tuple[str, ...] = ()
+    """The paths from `--mount-point` that it keeps immutable."""
     unguarded: tuple[str, ...] = ()
     """The units whose conditions cannot be written or removed."""
     unsealed: tuple[str, ...] = ()

@@ -145,9 +145,17 @@ class FakeVolumeTarget:
         self._door.check()
         return self._kernel.guards.conditions
 
-    async def guard(self, conditions: Sequence[UnitCondition]) -> GuardReport:
+    async def sealed(self) -> tuple[str, ...]:
         self._door.check()
-        self._kernel.guards = replace(self._kernel.guards, conditions=tuple(sorted(conditions)))
+        return self._kernel.guards.sealed
+
+    async def guard(
+        self, conditions: Sequence[UnitCondition], sealed: Sequence[str]
+    ) -> GuardReport:
+        self._door.check()
+        self._kernel.guards = replace(
+            self._kernel.guards, conditions=tuple(sorted(conditions)), sealed=tuple(sealed)
+        )
         return self._kernel.guards
 
     def _mount_point(self, path: str) -> MountPointState:

@@ -296,8 +296,13 @@ class ServedVolumes:
     async def conditions(self) -> tuple[UnitCondition, ...]:
         return await asyncio.to_thread(self._guards.conditions)
 
-    async def guard(self, conditions: Sequence[UnitCondition]) -> GuardReport:
-        return await self._guards.apply(conditions)
+    async def sealed(self) -> tuple[str, ...]:
+        return await asyncio.to_thread(self._guards.sealed)
+
+    async def guard(
+        self, conditions: Sequence[UnitCondition], sealed: Sequence[str]
+    ) -> GuardReport:
+        return await self._guards.apply(conditions, sealed)
 
     async def serve(self, volume: ServedVolume) -> str:
         needs_steps = self._directory(volume.volume).has_outdated_steps()

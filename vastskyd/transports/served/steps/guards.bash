@@ -3,6 +3,8 @@
 # This directory and the empty mount points in it are immutable. vastskyd reports it if they are not,
 # so a failure to set the flag never keeps a volume from being mounted.
 readonly MOUNT_ROOT=/srv/vastsky
+# Has an empty file for each immutable path from --mount-point, with colons instead of slashes.
+readonly SEALED=$MOUNT_ROOT/.sealed
 readonly CONDITION=50-vastsky.conf
 
 # After a downgrade, these steps outlive their release, and the earlier one cannot lift the flag.
@@ -55,19 +57,38 @@ remove_sealed_mount_point() {
     rmdir "$MOUNT" ${SMB_GROUP:+"$VERSIONS"} || has_entries "$MOUNT" || set_flag +i "$MOUNT"
 }
 
+# The record comes first, so that no flag is forgotten.
+seal_own_mount_point() {
+    may_guard && ! is_mounted "$1" && ! has_entries "$1" || return 0
+    [[ -d $SEALED ]] || in_open_root mkdir -p "$SEALED" || return
+    : >"$SEALED/${1//\//:}" && set_flag +i "$1"
+}
+
+open_own_mount_point() {
+    set_flag -i "$1"
+    is_mounted "$1" || rm -f "$SEALED/${1//\//:}"
+}
+
 # A service's own path stays writable, because its package's scripts write there.
 condition() {
     printf '%s\n' "# Written by vastskyd, while a volume is served at this path and serve.units lists the unit." \
         "[Unit]" "ConditionPathIsMountPoint=$1"
 }
 
-# The step of vastsky-guard.service. UNSEALED holds mount points, and CONDITIONS words UNIT=PATH.
+# The step of vastsky-guard.service. UNSEALED and OPENED hold mount points, and CONDITIONS words UNIT=PATH.
 guard_host() {
     local path unit each changed=$SETTINGS/changed-units
     may_guard || return 0
     in_open_root true || true
+    for path in $OPENED; do
+        open_own_mount_point "$path" || true
+    done
     for path in $UNSEALED; do
-        set_flag +i "$path"
+        if [[ $path/ == "$MOUNT_ROOT"/* ]]; then
+            set_flag +i "$path"
+        elif create_own_mount_point "$path"; then
+            seal_own_mount_point "$path" || true
+        fi
     done
     for path in /etc/systemd/system/*.d/"$CONDITION"; do
         unit=${path#/etc/systemd/system/}

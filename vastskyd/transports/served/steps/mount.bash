@@ -27,11 +27,22 @@ create_mount_point() {
         must "create the mount point" in_open_root create_sealed_mount_point
         return
     fi
+    must "create the mount point" create_own_mount_point "$MOUNT"
+    # Now, because the mount covers the directory, and the head may crash.
+    [[ -n $UNITS ]] || seal_own_mount_point "$MOUNT" || true
+}
+
+create_own_mount_point() {
+    local parent=$1
+    # Mount points do not overlap, so a sealed parent was that of a former volume.
+    while parent=${parent%/*} && [[ -n $parent ]]; do
+        [[ ! -e $SEALED/${parent//\//:} ]] || open_own_mount_point "$parent"
+    done
     # systemd refuses DynamicUser= if others can enter this directory.
-    if [[ $MOUNT =~ ^/var/(lib|cache|log)/private/ && ! -d ${BASH_REMATCH[0]} ]]; then
-        must "create the mount point" mkdir -m 700 "${BASH_REMATCH[0]}"
+    if [[ $1 =~ ^/var/(lib|cache|log)/private/ && ! -d ${BASH_REMATCH[0]} ]]; then
+        mkdir -m 700 "${BASH_REMATCH[0]}" || return
     fi
-    must "create the mount point" mkdir -p "$MOUNT"
+    mkdir -p "$1"
 }
 
 claim_mount() {
