@@ -91,6 +91,23 @@ async def test_a_followers_address_gives_its_detached_group_standby_heads(cluste
     assert set(cluster.state_of("v").standby) == set(HEADS)
 
 
+@simulated(three_hosts)
+async def test_status_notes_a_service_without_standby_heads(cluster) -> None:
+    async def notes() -> list[str]:
+        status = await cluster.ask(requests.ShowStatus())
+        return [each for each in status.notes if "no standby heads" in each]
+
+    await create(cluster)
+    for command in (MOUNT, SERVICES[0]):
+        await must(cluster, command)
+        assert not await notes()
+    await must(cluster, "volume set v --no-standby")
+    (note,) = await notes()
+    assert "services of v " in note
+    await must(cluster, f"volume set v --standby {SOURCE} --standby {FIRST}")
+    assert not await notes()
+
+
 @pytest.mark.long
 @simulated(three_hosts)
 async def test_a_second_address_does_not_undo_no_standby(cluster) -> None:

@@ -14,6 +14,7 @@ from vastskyd.manager.rules.attachment.head_choice import by_load, can_take_over
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.groups.heads import head_of, with_followers
 from vastskyd.manager.state.groups.members import main_of
+from vastskyd.manager.state.services import is_service
 from vastskyd.manager.state.space.racks import spread
 from vastskyd.model.api.requests import SetStandby
 from vastskyd.model.cluster.records import Node, Role, Volume
@@ -48,8 +49,8 @@ def ensure_failover(context: PlanningContext, before: Volume) -> None:
     main = main_of(context.records, served) or served
     is_decided = main.standby or any(each.setting == "standby" for each, _ in main.applied)
     cluster, group = context.records.the_cluster(), with_followers(context.records, main)
-    was_service = any(_is_service(before if each.id == before.id else each) for each in group)
-    if is_decided or was_service or not _is_service(served):
+    was_service = any(is_service(before if each.id == before.id else each) for each in group)
+    if is_decided or was_service or not is_service(served):
         return
     ranked = _ranked(context, served)
     if len(ranked) < 2:
@@ -68,10 +69,6 @@ def ensure_failover(context: PlanningContext, before: Volume) -> None:
             f" prepare one, and run `vastskyctl volume set {main.name} --standby {head.id}"
             " --standby HEAD`"
         )
-
-
-def _is_service(volume: Volume) -> bool:
-    return volume.serving is not None and bool(volume.serving.address or volume.serving.units)
 
 
 def with_head(

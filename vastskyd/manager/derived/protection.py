@@ -20,8 +20,9 @@ from vastskyd.manager.rules.hosts.switch_off import legs_of, needs_manager, unav
 from vastskyd.manager.state.absences import is_released, is_restarting
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import awaited_hosts, first_report_left_s
+from vastskyd.manager.state.groups.members import main_of
 from vastskyd.manager.state.managers.pair import is_takeover_automatic
-from vastskyd.manager.state.services import lists_own_head
+from vastskyd.manager.state.services import is_service, lists_own_head
 from vastskyd.manager.state.space.racks import count_racks
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.model.cluster.pairs import TAKE_OVER
@@ -65,6 +66,28 @@ def _standby_lack(context: PlanningContext, heads: Sequence[Node]) -> StandbyLac
         return StandbyLack.MAINTENANCE
     is_away = any(not context.node_status[each.id].online for each in heads)
     return StandbyLack.OUTAGE if is_away else StandbyLack.SETUP
+
+
+def failover_notes(context: PlanningContext) -> Iterator[str]:
+    """Names the services without standby heads. That is no problem, because it may be intended."""
+    records = context.records
+    if sum(Role.HEAD in each.roles for each in records.nodes.values()) < 2:
+        return
+    volumes = map(records.volumes.__getitem__, records.indexes.served)
+    services = (each for each in volumes if not each.standby and is_service(each))
+    mains = (main_of(records, each) or each for each in services)
+    names = {
+        each.name
+        for each in mains
+        if each.user_attachment() and not (each.standby or each.lost_standby)
+        if all(applied.setting != "standby" for applied, _ in each.applied)
+    }
+    if names:
+        yield (
+            f"the services of {join_names(sorted(names))} have no standby heads, and wait for a"
+            " failed head; to let one fail over, run `vastskyctl volume set NAME --standby HEAD`"
+            " with each head that may run it"
+        )
 
 
 def indispensable_for(context: PlanningContext, node: Node) -> list[str]:

@@ -27,7 +27,12 @@ from vastskyd.manager.derived.health import (
 from vastskyd.manager.derived.job_progress import with_progress
 from vastskyd.manager.derived.placement_views import placement_notes
 from vastskyd.manager.derived.problems import as_sentence, find_problems, rebuild_start_s, worst_of
-from vastskyd.manager.derived.protection import blocking_manager, log_notes, manager_notes
+from vastskyd.manager.derived.protection import (
+    blocking_manager,
+    failover_notes,
+    log_notes,
+    manager_notes,
+)
 from vastskyd.manager.derived.space import space_of, total
 from vastskyd.manager.derived.versions import version_notes, version_of
 from vastskyd.manager.derived.volume_errors import faulty_volumes
@@ -207,6 +212,7 @@ def _count_healths(context: PlanningContext, found: Healths) -> VolumeHealths:
 def _notes(context: PlanningContext, blocking: str) -> tuple[str, ...]:
     return (
         *manager_notes(context, blocking),
+        *failover_notes(context),
         *version_notes(context),
         *log_notes(context),
         *colocation_notes(context),

@@ -75,6 +75,10 @@ def how_to_detach(volume: Volume) -> str:
     return "detach it" if is_ours else "unmount it there and detach it"
 
 
+def is_service(volume: Volume) -> bool:
+    return volume.serving is not None and bool(volume.serving.address or volume.serving.units)
+
+
 def lists_own_head(volume: Volume) -> bool:
     """Returns whether `standby` begins with the volume's head, even if no others were requested."""
     return bool(volume.serving and (volume.serving.share or volume.serving.store))
