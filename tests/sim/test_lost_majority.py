@@ -139,6 +139,16 @@ async def test_new_hosts_replace_those_that_are_lost_for_good(cluster):
     assert await read(cluster, "n1") == {1}
 
 
+@simulated(lambda: new_cluster(all_roles(3, disks=1) | {"s": ((Role.STORAGE,), 0)}))
+async def test_a_refusal_names_the_manager_on_which_to_recover(cluster):
+    await copied(cluster, *HOSTS)
+    cluster.world.network.cut_control("n1", "n2")
+    power_cut(cluster, "n3")
+    with pytest.raises(ConflictError, match="n2 is reachable") as refused:
+        await recover_on(cluster, "n1")
+    assert "run the recovery on n2" in refused.value.hint
+
+
 async def stops_leading(cluster, reason):
     async def says_so():
         assert "n2" not in heads_of(cluster)

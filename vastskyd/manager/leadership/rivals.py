@@ -105,6 +105,7 @@ class Rivals:
             if isinstance(answer, peer_requests.ProbeResult) and answer.reached:
                 raise ConflictError(
                     f"{probe.node} is reachable, and its manager may still be running",
-                    hint=f"on {probe.node}: `systemctl status vastskyd vastsky-etcd`; or shut it"
-                    " down to abandon it",
+                    hint=f"run the recovery on {probe.node}, if `vastskyctl status` there asks for"
+                    " one; otherwise check `systemctl status vastskyd vastsky-etcd` there, or shut"
+                    " it down to abandon it",
                 )
