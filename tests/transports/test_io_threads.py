@@ -6,7 +6,7 @@ import os
 from concurrent.futures import ThreadPoolExecutor
 from itertools import product
 from pathlib import Path
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import msgspec
 import pytest
@@ -23,7 +23,7 @@ from vastskyd.model.device_names import export_unit
 from vastskyd.model.errors import UnreachableError
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.ports.transport import Export
-from vastskyd.transports.nbd import epoll, io_threads, target
+from vastskyd.transports.nbd import io_threads, target, warm_up
 from vastskyd.transports.nbd.qmp import Qmp
 from vastskyd.transports.nbd.target import QemuExports
 
@@ -138,16 +138,57 @@ async def test_only_an_ssd_has_several_threads(world, monkeypatch, rotates) -> N
 @pytest.mark.lab
 @pytest.mark.parametrize("world", ["debian-13"], indirect=True)
 @pytest.mark.parametrize("error", [PermissionError, asyncio.CancelledError])
-async def test_failed_switch_to_epoll_leaves_a_usable_server(world, monkeypatch, error) -> None:
-    monkeypatch.setattr(epoll, "send_descriptors", AsyncMock(side_effect=error))
+async def test_failed_warm_up_leaves_a_usable_server(world, monkeypatch, error) -> None:
+    monkeypatch.setattr(warm_up, "run", AsyncMock(side_effect=error))
     if error is asyncio.CancelledError:
         with pytest.raises(error):
             await add(world, FIRST, 0)
+        monkeypatch.undo()
         (left,) = await world.restarted().exports()
         await world.exports.remove(HEAD, left.extent)
     await add(world, FIRST, 0)
     assert await world.exports.exports() == (FIRST,)
-    assert thread_of(world, FIRST) != MAIN
+    assert await uses_thread_pool(world) == (error is PermissionError)
+    with contextlib.closing(NbdClient(world.server(HEAD).port, FIRST.name)) as client:
+        client.write(0, b"y" * 512)
+
+
+async def uses_thread_pool(world: QemuWorld) -> bool:
+    async with world.exports._server(HEAD) as qmp:
+        nodes = await qmp.execute("query-named-block-nodes", 5, flat=True)
+    return "blklogwrites" in {node["drv"] for node in nodes}
+
+
+@pytest.mark.lab
+@pytest.mark.parametrize("world", ["debian-13"], indirect=True)
+@pytest.mark.parametrize("threads", [0, 8])
+async def test_aio_requests_are_reserved_before_the_first_request(world, threads: int) -> None:
+    def reservations() -> int:
+        pid = world.systemd.processes[export_unit(HEAD)].pid
+        return Path(f"/proc/{pid}/maps").read_text().count("[aio]")
+
+    limit_host(world, threads)
+    for _ in range(2):  # the next process of the server has none
+        await add(world, FIRST, 0)
+        assert reservations() == 1
+        with contextlib.closing(NbdClient(world.server(HEAD).port, FIRST.name)) as client:
+            client.write(0, b"x" * 512)
+            limit_host(world, threads)  # a new vastskyd warms up a thread that is in use
+            await add(world, SECOND, 0)
+            client.write(0, b"y" * 512)
+        before = reservations()
+        assert thread_of(world, SECOND) == MAIN or threads
+        assert reservations() == before
+        assert not await uses_thread_pool(world)
+        await world.exports.stop_server(HEAD)
+
+
+@pytest.mark.lab
+@pytest.mark.parametrize("world", ["debian-13"], indirect=True)
+async def test_aio_requests_that_run_out_during_the_warm_up(world, monkeypatch) -> None:
+    monkeypatch.setattr(io_threads, "has_aio_requests", Mock(side_effect=[True, False]))
+    await add(world, FIRST, 0)
+    assert await uses_thread_pool(world)
 
 
 @pytest.mark.lab
@@ -168,7 +209,7 @@ async def test_idle_connections_are_left_to_epoll(world: QemuWorld) -> None:
 async def test_slow_server_is_not_stopped_for_the_temporary_export(world, monkeypatch) -> None:
     await add(world, FIRST, 0)
     monkeypatch.setattr(target, "_cut", AsyncMock(side_effect=UnreachableError("no answer")))
-    await world.exports.remove(HEAD, epoll.EXTENT)
+    await world.exports.remove(HEAD, warm_up.EXTENT)
     assert await world.exports.exports() == (FIRST,)
 
 

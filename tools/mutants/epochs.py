@@ -109,7 +109,7 @@ MUTANTS = (
         "fence-stuck-server-lives",
         "an export server that does not answer keeps its exports",
         "vastskyd/transports/nbd/target.py",
-        ("if extent != epoll.EXTENT:", "if False:"),
+        ("if extent != warm_up.EXTENT:", "if False:"),
         "tests/transports/test_target.py::test_stuck_server_is_listed_blocks_nothing_and_is_fenced",
     ),
     # --- at the manager --------------------------------------------------------------------

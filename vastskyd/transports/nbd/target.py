@@ -10,6 +10,7 @@ last listing. After an error or a cancellation, the server is asked again.
 import asyncio
 import contextlib
 import logging
+import math
 from collections import Counter, defaultdict
 from collections.abc import AsyncIterator, Container, Iterator
 from dataclasses import dataclass
@@ -30,7 +31,7 @@ from vastskyd.model.errors import (
 from vastskyd.model.ids import ExtentId, NodeId, node_id
 from vastskyd.model.memo import Memo
 from vastskyd.ports.transport import Export, ExportServer, Runner
-from vastskyd.transports.nbd import epoll, io_threads, qmp_commands
+from vastskyd.transports.nbd import io_threads, qmp_commands, warm_up
 from vastskyd.transports.nbd.process_exit import ExitWatcher
 from vastskyd.transports.nbd.qmp import Qmp, QmpError, connect, end_first_wait, listening, listens
 
@@ -52,6 +53,8 @@ END_PATHS_S = 3.0
 # The same timeout as for udev to create a volume's link.
 OPEN_TIMEOUT_S = 10.0
 _POLL_S = 0.02
+# A warm-up that keeps failing must not delay each export of a failover.
+_WARM_UP_AGAIN_S = 60.0
 # A server that hangs sends no event, and only a command shows that.
 _EVENT_WAIT_S = 0.25
 _LAST_MAJOR_WITHOUT_GRAPH_LOCK = 7
@@ -109,6 +112,8 @@ class QemuExports:
         self._start_attempts: Counter[NodeId] = Counter()
         # Of the servers that drain nothing, and have no device open without an export.
         self._listings: dict[NodeId, _Listing] = {}
+        # Each server's process, and when its threads are due for a warm-up: never after a success.
+        self._due_s: dict[NodeId, tuple[int, dict[str, float]]] = {}
         self._decoders: dict[NodeId, Memo[..., tuple[Export, ...]]] = {}
 
     # --- queries --------------------------------------------------------------------------
@@ -282,17 +287,18 @@ class QemuExports:
                     f"extent {export.extent} is served to {other.head} at epoch {other.epoch}",
                     hint="remove that export first",
                 )
-            has_aio = io_threads.has_aio_requests(self._threads_max, len(self._running()))
-            threaded = unaligned or _is_clone_source(device) or not has_aio
-            add_node = qmp_commands.add_node if threaded else qmp_commands.add_aio_node
+            wanted = io_threads.thread_id(device, export.extent)
             try:
-                await self._ensure_thread(export, io_threads.thread_id(device, export.extent))
+                await self._ensure_thread(export, wanted)
                 async with self._server(export.head) as qmp:
                     listing = await self._listing(qmp, export.head)
                     await _require_no_hung_disk(qmp, listing, export)
                     with self._changing(export.head):
                         if listing.draining:
                             await _delete_node(qmp, export.extent)  # left by an interrupted add
+                        has_aio = await self._prepare(qmp, listing, export.head, wanted, device)
+                        threaded = unaligned or _is_clone_source(device) or not has_aio
+                        add_node = qmp_commands.add_node if threaded else qmp_commands.add_aio_node
                         await open_device(qmp, add_node(export, device))
                         await _add_export(qmp, listing, export, device)
                         listing.exports[export.extent] = export
@@ -322,23 +328,30 @@ class QemuExports:
                 await _require_no_hung_disk(qmp, listing, export)
                 listing.objects = None
                 await _execute(qmp, io_threads.add_thread(wanted))
-                if qmp_commands.major_version(version) == epoll.MAJOR:
-                    with self._changing(export.head):
-                        await self._use_epoll(qmp, export.head, wanted)
 
-    async def _use_epoll(self, qmp: Qmp, head: NodeId, thread: str) -> None:
-        path = self._directories / head / "vu"
-        # The client outlasts the export, whose removal would race with a disconnection
-        # (util/vhost-user-server.c, vhost_user_server_stop).
-        with socket(AF_UNIX) as client:
-            try:
-                for command in epoll.add_export(head, thread, path):
-                    await _execute(qmp, command)
-                await epoll.send_descriptors(client, path)
-            except (QmpError, OSError) as error:
-                log.info("export server for %s: thread %s has no epoll: %r", head, thread, error)
-            await _cut(qmp, head, epoll.EXTENT, DRAIN_TIMEOUT_S)
-        await _delete_node(qmp, epoll.EXTENT)
+    async def _prepare(
+        self, qmp: Qmp, listing: _Listing, head: NodeId, wanted: str, device: str
+    ) -> bool:
+        """Warms up the thread that an export gets. Returns whether it will use Linux AIO."""
+        if listing.version is None:
+            listing.version = await qmp.execute("query-version", QMP_TIMEOUT_S)
+        had_requests = self._has_aio_requests()
+        if qmp_commands.major_version(listing.version) != warm_up.MAJOR:
+            return had_requests
+        if head not in self._due_s or self._due_s[head][0] != qmp.pid:
+            self._due_s[head] = (qmp.pid, {})
+        due_s, path = self._due_s[head][1], self._directories / head / "vu"
+        threads = io_threads.read_threads(await _objects(qmp, listing))
+        command = io_threads.in_thread(warm_up.add_export(head, path), wanted, threads)
+        thread, clock = command[1].get("iothread", ""), asyncio.get_running_loop().time
+        if due_s.get(thread, -math.inf) <= clock():
+            is_warm = await _warm_up(qmp, head, device, command, path)
+            has_aio = is_warm and had_requests and self._has_aio_requests()
+            due_s[thread] = math.inf if has_aio else clock() + _WARM_UP_AGAIN_S
+        return due_s[thread] == math.inf
+
+    def _has_aio_requests(self) -> bool:
+        return io_threads.has_aio_requests(self._threads_max, len(self._running()))
 
     async def remove(self, head: NodeId, extent: ExtentId) -> None:
         """Removes the export. A server that does not answer is stopped with all of its exports,
@@ -359,7 +372,7 @@ class QemuExports:
         except NotFoundError:
             return
         except UnreachableError:
-            if extent != epoll.EXTENT:  # that export reaches no disk
+            if extent != warm_up.EXTENT:  # no head can reach that export
                 await self.stop_server(head)
 
     async def end_paths(
@@ -409,6 +422,26 @@ class QemuExports:
 async def _execute(qmp: Qmp, command: qmp_commands.Command) -> None:
     name, arguments = command
     await qmp.execute(name, QMP_TIMEOUT_S, **arguments)
+
+
+async def _warm_up(
+    qmp: Qmp, head: NodeId, device: str, add_export: qmp_commands.Command, path: Path
+) -> bool:
+    """Returns whether the thread has completed a read."""
+    is_warm = False
+    # The client outlasts the export, whose removal would race with a disconnection
+    # (util/vhost-user-server.c, vhost_user_server_stop).
+    with socket(AF_UNIX) as client:
+        try:
+            await open_device(qmp, warm_up.add_node(head, device))
+            await _execute(qmp, add_export)
+            await warm_up.run(client, path)
+            is_warm = True
+        except (QmpError, OSError) as error:
+            log.warning("export server for %s: %s gets the thread pool: %r", head, device, error)
+        await _cut(qmp, head, warm_up.EXTENT, DRAIN_TIMEOUT_S)
+    await _delete_node(qmp, warm_up.EXTENT)
+    return is_warm
 
 
 async def _require_no_hung_disk(qmp: Qmp, listing: _Listing, changed: Export) -> None:
