@@ -1381,7 +1381,7 @@
       </arg>
     </method>
     <method name="SetSharePassword">
-      <annotation name="org.gtk.GDBus.DocString" value="Changes the password of a share's SMB user. Errors: Conflict, NotFound. polkit: org.vastsky.vastsky1.manage-shares." />
+      <annotation name="org.gtk.GDBus.DocString" value="Changes the password of a share's SMB user, and ends the sessions of the former one. Errors: Conflict, NotFound. polkit: org.vastsky.vastsky1.manage-shares." />
       <arg name="user" type="s" direction="in">
         <annotation name="org.gtk.GDBus.DocString" value="The user's name, which is not case-sensitive." />
       </arg>
