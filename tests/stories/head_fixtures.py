@@ -111,7 +111,8 @@ class Head:
 
     def unseal(self) -> None:
         """Lets this machine delete the head's files."""
-        subprocess.run(["chattr", "-f", "-R", "-i", self.disk / "srv"], check=False)
+        tops = (self.disk / each for each in ("srv", "var", "home"))
+        subprocess.run(["chattr", "-f", "-R", "-i", *tops], check=False)
 
     @property
     def is_booted(self) -> bool:
