@@ -1,6 +1,7 @@
 """The steps and the checks that keep programs from using a head's own disk."""
 
 import asyncio
+import re
 import sys
 from pathlib import Path
 
@@ -25,6 +26,13 @@ OWN = "/srv/app/data"
 NO_FLAGS = "chattr() { return 1; }"
 
 
+def with_the_units_capabilities() -> tuple[str, str]:
+    unit = (UNITS / "vastsky-guard.service").read_text()
+    names = " ".join(re.findall(r"^CapabilityBoundingSet=(.*)", unit, re.MULTILINE)).split()
+    kept = "".join(f",+{each.removeprefix('CAP_').lower()}" for each in names)
+    return "setpriv", f"--bounding-set=-all{kept}"
+
+
 class GuardedHead(Head):
     """Stands in for systemd too, and runs the step of vastsky-guard.service."""
 
@@ -38,7 +46,8 @@ class GuardedHead(Head):
     async def job(self, verb, units):
         self.runs += 1
         script = f"systemctl() {{ :; }}\n{self.stubs}\n. $0 guard_host"
-        done = self._space.run("bash", "-c", script, str(self._top / "guard/steps"), check=False)
+        command = ("bash", "-c", script, str(self._top / "guard/steps"))
+        done = self._space.run(*with_the_units_capabilities(), *command, check=False)
         if done.returncode:
             raise DeviceError(done.stdout)
 
@@ -116,8 +125,13 @@ def test_the_mount_point_of_another_account_is_sealed(head) -> None:
     assert head.sh(command) == "True\n"
     assert head.guard() == GuardReport()
     assert not head.takes_writes("/srv/vastsky/own")
-    unit = (UNITS / "vastsky-guard.service").read_text()
-    assert "CAP_FOWNER" in unit, "chattr(1) needs it for another account's directory"
+
+
+def test_an_own_mount_point_is_created_in_a_directory_without_write_permission(head) -> None:
+    """Fedora's root directory has this mode."""
+    head.sh("mkdir -m 555 /srv/app")
+    assert head.guard(sealed=(OWN,)).sealed == (OWN,)
+    assert not head.takes_writes(OWN)
 
 
 @pytest.mark.parametrize("units", [(), ("db.service",)], ids=["plain", "service"])
