@@ -125,6 +125,7 @@ async def test_disk_failure_aborts_the_growth(cluster: SimCluster) -> None:
     assert (await cluster.volume("v")).size_bytes == BEFORE
     await cluster.do(requests.GrowVolume(volume="v", size_bytes=BEFORE + 16 * MIB))
     (failed,) = [disk for disk in cluster.state().disks.values() if disk.state is DiskState.FAILED]
+    await cluster.until("it is rebuilt", 60, cluster.redundant)
     await cluster.do(requests.RetireDisk(disk=failed.id))
     await at_the_end(cluster, HEAD)
 
