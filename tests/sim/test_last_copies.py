@@ -108,14 +108,14 @@ async def pull_during_a_rebuild(cluster: SimCluster, monkeypatch) -> tuple[Repli
 async def test_it_is_not_forgotten_before_the_rebuild_has_found_the_loss(cluster, monkeypatch):
     source, kept = await pull_during_a_rebuild(cluster, monkeypatch)
     source.damage(BAD)
-    with pytest.raises(BusyError, match="may have a bad sector"):
+    with pytest.raises(BusyError, match="until a rebuild has read"):
         await cluster.ask(requests.RetireDisk(disk=kept.disk.id))
     cluster.world.power_cut(kept.disk.node)
     await asyncio.sleep(2 * DEAD_S)
-    with pytest.raises(ConflictError, match="may have a bad sector"):
+    with pytest.raises(ConflictError, match="until a rebuild has read"):
         await remove(cluster, kept.disk.node)
     job = await cluster.start_job(requests.ReplaceNode(node=kept.disk.node))
-    await until_job_says(cluster, job, "may have a bad sector")
+    await until_job_says(cluster, job, "until a rebuild has read")
     await cluster.ask(requests.CancelJob(job=job.id))
     monkeypatch.undo()
     await until_lost(cluster)
@@ -124,6 +124,14 @@ async def test_it_is_not_forgotten_before_the_rebuild_has_found_the_loss(cluster
     await cluster.until("it is rebuilt", 60, cluster.redundant)
     await cluster.do(requests.SalvageVolume(volume="v"))
     assert not await unreadable(cluster)
+
+
+@simulated(apart)
+async def test_status_neither_suspects_the_source_nor_advises_a_wipe(cluster, monkeypatch) -> None:
+    await pull_during_a_rebuild(cluster, monkeypatch)
+    hints = {each.kind: each.hint for each in (await cluster.status()).worst_problems}
+    assert hints["disk-missing"] == "do not erase it before the rebuild of v has ended"
+    monkeypatch.undo()
 
 
 @pytest.mark.parametrize("end", ["rebuilt", "discarded"])

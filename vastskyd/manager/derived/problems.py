@@ -61,7 +61,7 @@ from vastskyd.manager.state.kept_legs import (
     discard_command,
     has_kept_legs,
     kept_note,
-    last_copy_note,
+    lost_disk_hint,
 )
 from vastskyd.manager.state.leg_status import reachable
 from vastskyd.manager.state.managers.former import exposure_warnings, old_manager_caution
@@ -503,7 +503,7 @@ def _of_disk(context: PlanningContext, disk: Disk) -> Iterator[Problem]:
                 hint = f"retire the old disk: `vastskyctl disk retire {disk.id}`"
         elif disk.state is not DiskState.UNSEEN and _is_unneeded(context, disk):
             hint, is_gone = f"no volume needs it; retire it: {retire_command(context, disk)}", True
-        hint = str(last_copy_note(context, disk)) or (hint if is_gone else "")
+        hint = lost_disk_hint(context, disk) or (hint if is_gone else "")
         yield msgspec.structs.replace(found, hint=hint)
         return
     if disk.state is DiskState.FAILING:

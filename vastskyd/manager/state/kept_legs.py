@@ -216,16 +216,27 @@ def forgetting_error(context: PlanningContext, disk: Disk) -> BusyError | None:
     the only other replica. The kept leg of a parity segment cannot be salvaged."""
     if error := last_copy_error(context, disk):
         return error
-    kept = kept_on(context.records, disk)
-    names = sorted({v.name for v, extent in kept if _has_one_replica(v, extent.segment)})
-    if not names:
+    if not (names := _with_one_source(context, disk)):
         return None
     return BusyError(
-        f"{disk_name(disk)} keeps a replaced leg of {join_names(names)}, whose only in-sync leg may"
-        " have a bad sector",
+        f"{disk_name(disk)} keeps a replaced leg of {join_names(names)} until a rebuild has read"
+        " the only in-sync leg",
         hint="wait until the rebuild has ended (`vastskyctl job list --running`); or give the"
         f" replaced leg up with {discard_command(names[0])}",
     )
+
+
+def lost_disk_hint(context: PlanningContext, disk: Disk) -> str:
+    """Says why a failed or missing disk is still needed. An ordinary rebuild needs no action."""
+    if last_copy_error(context, disk):
+        return str(last_copy_note(context, disk))
+    names = _with_one_source(context, disk)
+    return f"do not erase it before the rebuild of {join_names(names)} has ended" if names else ""
+
+
+def _with_one_source(context: PlanningContext, disk: Disk) -> list[str]:
+    kept = kept_on(context.records, disk)
+    return sorted({v.name for v, extent in kept if _has_one_replica(v, extent.segment)})
 
 
 def _has_one_replica(volume: Volume, index: int) -> bool:
