@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from tests.stories.site_fixtures import MOUNT, story
-from vastskyd.head.standby_checks import MOUNT_POINTS_AGAIN_S
+from vastskyd.head.standby_checks import GUARDS_AGAIN_S, MOUNT_POINTS_AGAIN_S
 
 DATA, OTHER = "/var/lib/db", "/home/db"
 # Like a packaged unit, it does not depend on the volume, and has a sandbox.
@@ -45,6 +45,25 @@ async def test_a_service_moves_with_its_data_directory(site):
     assert (site.n2.sh(f"cat {DATA}/table"), starts(site.n2)) == ("rows", 2)
     assert "noatime" in site.n2.sh(f"findmnt -no OPTIONS {DATA}")
     assert site.n1.sh(f"ls -A {DATA}") == "local"
+
+
+@pytest.mark.long
+@with_paths
+async def test_a_plain_mounts_own_path_refuses_writes_where_the_volume_is_absent(site):
+    def is_sealed(head) -> bool:
+        return not head.succeeds(f"mkdir -p {OTHER}/job && rmdir {OTHER}/job")
+
+    site.n2.sh("chmod 555 /home")
+    await site.serve(f"--mount-point {OTHER}")
+    await site.run("volume set db --standby n1 --standby n2")
+    await asyncio.sleep(2 * GUARDS_AGAIN_S)
+    assert (is_sealed(site.n1), is_sealed(site.n2)) == (False, True)
+    site.power_cut("n1")
+    await site.reaches("serving", "n2")
+    site.power_on("n1")
+    assert (is_sealed(site.n1), is_sealed(site.n2)) == (True, False)
+    await site.run("volume serve db --stop")
+    await site.until("it is lifted", 120, lambda: not (is_sealed(site.n1) or is_sealed(site.n2)))
 
 
 @pytest.mark.long
