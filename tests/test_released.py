@@ -72,7 +72,10 @@ FORMER_IMPORTS = {
     "peers.messages": "wire.messages",
 }
 # What programs can do without. Recording a release empties this.
-WITHDRAWN = {"enumerations.ProblemKind: takeover-unsupported"}  # it needs a host before 0.10.0
+WITHDRAWN = {
+    "enumerations.ProblemKind: takeover-unsupported",  # it needs a host before 0.10.0
+    "enumerations.ProblemKind: writes-withheld",
+}
 
 all_releases = pytest.mark.parametrize("version", RELEASES)
 since_0_3 = since(1)

@@ -52,6 +52,7 @@ _REAL_ONLY = [
     "test_discards.py",
     "test_dm_taken.py",
     "test_frozen_volumes.py",
+    "test_gates.py",
     "test_kernel_targets.py",
     "test_late_writes.py",
     "test_md_bad_blocks.py",

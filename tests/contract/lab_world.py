@@ -23,8 +23,8 @@ from vastskyd.kernel.key_files import KeyFiles
 from vastskyd.kernel.md import mdadm
 from vastskyd.kernel.subprocesses import run
 from vastskyd.model.cluster.records import Encryption, Transport
-from vastskyd.model.device_names import AdapterName, LegName, LinkName
-from vastskyd.model.errors import VastskyError
+from vastskyd.model.device_names import AdapterName, ChangeName, LegName, LinkName
+from vastskyd.model.errors import BusyError, VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.state.desired_state import Endpoint
 from vastskyd.node.kernel import HostKernel
@@ -346,7 +346,10 @@ class LabWorld:
                 for device in await kernel.dm.devices():
                     name = Path(device.device).name
                     is_filtered = kernel.dm.uses_filters and alignment.needs_filter(name)
-                    if device.open_count == 0 or (is_filtered and not alignment.holders(name)):
+                    if ChangeName.parse(device.uuid):  # its gate keeps it open
+                        with contextlib.suppress(BusyError):
+                            await kernel.dm.remove(device.name)
+                    elif device.open_count == 0 or (is_filtered and not alignment.holders(name)):
                         await kernel.dm.remove(device.name)
                 # Parity arrays first: they use their journals.
                 for array in sorted(await kernel.md.arrays(), key=lambda one: not one.journal):

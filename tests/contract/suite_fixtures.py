@@ -13,7 +13,7 @@ SUITES = {
         "contract/test_dm.py contract/test_dm_taken.py contract/test_links.py"
         " contract/test_wrecks.py",
         "contract/test_mirror.py contract/test_copying.py contract/test_alignment.py",
-        "contract/test_adapters.py contract/test_adapter_devices.py",
+        "contract/test_adapters.py contract/test_adapter_devices.py contract/test_gates.py",
     ),
     "thin": (
         "contract/test_thin_pools.py",

@@ -9,7 +9,7 @@ import pytest
 from tests.contract.dm_fixtures import BLOCK, MIB, device_of, eventually
 from tests.contract.lab_world import aside
 from tests.contract.world import World
-from vastskyd.kernel.devicemapper import active_table, ioctl, memory_loops, tables, wrecks
+from vastskyd.kernel.devicemapper import active_table, ioctl, loops, tables, wrecks
 from vastskyd.model.device_names import (
     WRECK_FILE,
     VolumeDeviceName,
@@ -30,9 +30,9 @@ async def create(number: int, size_bytes: int) -> str:
     return await asyncio.to_thread(active_table.ensure, name, uuid, table, ioctl.INTERNAL)
 
 
-def loops() -> list[str]:
+def wreck_loops() -> list[str]:
     names = (each.name for each in Path("/sys/block").iterdir())
-    return [name for name in names if memory_loops.has_file(name, WRECK_FILE)]
+    return [name for name in names if loops.has_file(name, WRECK_FILE)]
 
 
 async def test_large_volumes_that_are_abandoned_together_fail_flushes(world: World) -> None:
@@ -45,7 +45,7 @@ async def test_large_volumes_that_are_abandoned_together_fail_flushes(world: Wor
         with pytest.raises(OSError):
             await world.read(device, 16 * TIB - MIB, len(BLOCK))
         await dm.remove(stale_device_name(volume(number), 1))
-    await eventually(lambda: not loops())
+    await eventually(lambda: not wreck_loops())
 
 
 async def test_an_interrupted_abandonment_is_repeated(world: World) -> None:
@@ -57,7 +57,7 @@ async def test_an_interrupted_abandonment_is_repeated(world: World) -> None:
     with pytest.raises(OSError):
         await world.flush(device)
     await dm.remove(stale_device_name(volume(1), 1))
-    await eventually(lambda: not loops())
+    await eventually(lambda: not wreck_loops())
 
 
 async def test_without_loop_devices_the_writes_still_fail(world: World) -> None:

@@ -21,6 +21,7 @@ from tests.head.stack_fixtures import (
 from vastskyd.head.planning.actions import (
     AddMember,
     AssembleArray,
+    CloseGates,
     CreateArray,
     DisconnectInitiators,
     EndWriters,
@@ -48,7 +49,6 @@ from vastskyd.model.cluster.records import LegState
 from vastskyd.model.device_names import LegName, PathName, volume_dm_name
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.state.reported_state import LegCondition, VolumeCondition
-from vastskyd.ports.devicemapper import AtRisk
 from vastskyd.ports.transport import LegPath
 
 # --- the quorum rule --------------------------------------------------------------------------
@@ -254,6 +254,7 @@ def test_a_stack_of_an_older_epoch_is_taken_down_before_anything_else() -> None:
         HoldLegIo,
         HoldLegIo,
         EndWriters,
+        CloseGates,
         FailLegIo,
         FailLegIo,
         UnmapVolume,
@@ -268,9 +269,9 @@ def test_writers_are_killed_before_queued_io_fails() -> None:
     stack = Stack((IN, IN), dead=(0,))
     actions = plan_teardown(VOLUME, stack.observed(), {}, force=True)
     assert [type(action) for action in actions] == [
-        DisconnectInitiators, HoldLegIo, HoldLegIo, EndWriters, FailLegIo, FailLegIo, UnmapVolume
+        DisconnectInitiators, HoldLegIo, HoldLegIo, EndWriters, CloseGates, FailLegIo, FailLegIo,
+        UnmapVolume,
     ]  # fmt: skip
-    assert actions[3].at_risk is AtRisk.WRITES
     assert actions[-1] == UnmapVolume(volume_dm_name("v"), True)
 
 

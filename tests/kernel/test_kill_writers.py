@@ -19,30 +19,16 @@ from tests.requirements import require_program
 from tests.transports.served.namespace import namespace
 from tests.waiting import HANG_LIMIT_S, block_until
 from vastskyd.kernel import kill_writers
-from vastskyd.kernel.devicemapper import memory_loops
 from vastskyd.kernel.devicemapper.device_mapper import LinuxDeviceMapper
-from vastskyd.kernel.file_location import locate
-from vastskyd.kernel.stacks import processes, rings, servers
+from vastskyd.kernel.stacks import rings
 from vastskyd.kernel.stacks.probes import probe
-from vastskyd.kernel.stacks.stack import Stack
-from vastskyd.model.device_names import WRECK_FILE
-from vastskyd.model.errors import DeviceError, UnstoppableError
+from vastskyd.model.errors import DeviceError
 from vastskyd.model.units import MIB
-from vastskyd.ports.devicemapper import AtRisk
 
 FENCE = """
-import os, sys
-from vastskyd.kernel import stacks
+import sys
 from vastskyd.kernel.kill_writers import end_writers
-from vastskyd.model.errors import UnstoppableError
-from vastskyd.ports.devicemapper import AtRisk
-if change := sys.argv[3]:
-    stacks.probes._POLLS_MAX = stacks.rings._POLLS_MAX = 20
-    exec(change)
-try:
-    print("killed", len(end_writers(sys.argv[1], AtRisk[sys.argv[2]])))
-except UnstoppableError as error:
-    print("refused:", error.users)
+print("killed", len(end_writers(sys.argv[1])))
 """
 # It evaluates each line that it receives.
 PROGRAM = """
@@ -61,22 +47,9 @@ def serve():
 def in_thread(first):
     threading.Thread(target=lambda: (first(), serve())).start()
 
-def new_ring(entries=1):
-    parameters = ctypes.create_string_buffer(120)
-    ring = libc.syscall(425, entries, parameters)  # io_uring_setup
-    return ring, parameters
-
-def register(descriptor, ring=None):
-    ring = ring or new_ring()[0]
+def register(descriptor):
+    ring = libc.syscall(425, 1, ctypes.create_string_buffer(120))  # io_uring_setup
     assert libc.syscall(427, ring, 2, struct.pack("i", descriptor), 1) == 0  # register files
-
-def keep_busy(ring, parameters):
-    (tail_at,), (head_at,) = (struct.unpack_from("I", parameters, at) for at in (44, 80))
-    queues, count = mmap.mmap(ring, 4096), 0
-    while True:  # a blank entry is a request that does nothing
-        struct.pack_into("I", queues, head_at, count)
-        struct.pack_into("I", queues, tail_at, count := (count + 4096) % 2**32)
-        libc.syscall(426, ring, 4096, 0, 0, 0, 0)  # io_uring_enter
 """
 WRITE = "fd = os.open(path, os.O_WRONLY); serve()"
 READ = "fd = os.open(path, os.O_RDONLY); serve()"
@@ -85,33 +58,12 @@ MAP = "kept = mmap.mmap(os.open(path, os.O_RDWR), 4096); os.closerange(3, 256); 
 OWN_TABLE = "in_thread(lambda: (libc.unshare(0x400), os.open(path, os.O_WRONLY)))"
 LEADER_EXITS = "os.open(path, os.O_WRONLY); in_thread(list); libc.pthread_exit(None)"
 REGISTER = "register(fd := os.open(path, os.O_WRONLY)); os.close(fd); serve()"
-BUSY_RING = (
-    "ring = new_ring(4096); register(fd := os.open(path, os.O_WRONLY), ring[0]); os.close(fd);"
-    " threading.Thread(target=keep_busy, args=ring, daemon=True).start(); serve()"
-)
-MAPPED_RING = (
-    "ring = new_ring()[0]; register(fd := os.open(path, os.O_WRONLY), ring);"
-    " kept = mmap.mmap(ring, 4096); os.closerange(3, 256); serve()"
-)
-SECOND_RING = MAPPED_RING.replace("serve()", "new_ring(); serve()")
-# The child keeps the mapping of its parent's ring, and ends with the parent.
-FORKED_RING = """
-ring = new_ring()[0]; register(fd := os.open(path, os.O_WRONLY), ring); os.close(fd)
-kept = mmap.mmap(ring, 4096)
-if not os.fork():
-    libc.prctl(1, 9); os.closerange(3, 256); print("ready", flush=True); libc.pause()
-sys.stdin.readline()
-"""
 LONG_PATH = """
 os.chdir(os.path.dirname(path))
 for _ in range(20):
     os.mkdir("d" * 250); os.chdir("d" * 250)
 os.open("file", os.O_WRONLY | os.O_CREAT); os.chdir("/"); serve()
 """
-IN_TRANSIT = (
-    "pair = socket.socketpair(); fd = os.open(path, os.O_RDWR | os.O_EXCL);"
-    " socket.send_fds(pair[0], [b'x'], [fd]); os.close(fd); serve()"
-)
 
 FILL = "mkdir volume/upper volume/work; head -c 4096 /dev/zero | tee volume/file >volume/upper/file"
 EXT4 = f"mkfs.ext4 -q $D; mount $D volume; {FILL}"
@@ -140,10 +92,9 @@ class Site:
         assert process.stdout.readline() == "ready\n"
         return process
 
-    def fence(self, at_risk="FLUSHES", change=""):
-        """The process cannot exit while it waits for a file system's shutdown."""
+    def fence(self):
         with nobody_looks_for_one():
-            words = (sys.executable, "-u", "-c", FENCE, Path(self.device).name, at_risk, change)
+            words = (sys.executable, "-u", "-c", FENCE, Path(self.device).name)
             return self.space.start(*words).stdout.readline().strip()
 
 
@@ -180,6 +131,7 @@ WAYS = {
     "file with a long path": (EXT4, LONG_PATH, VOLUME, ""),
     "thread with its own descriptors": (EXT4, OWN_TABLE, VOLUME, ""),
     "thread of an exited leader": (EXT4, LEADER_EXITS, VOLUME, ""),
+    "file in an io_uring": (EXT4, REGISTER, VOLUME, ""),
     "bind mount": (f"{EXT4}; mount --bind volume/upper top", WRITE, TOP, ""),
     "covered mount": (EXT4, WRITE, VOLUME, "mount -t tmpfs none volume"),
     "lazy unmount": (EXT4, WRITE, VOLUME, "umount --lazy volume"),
@@ -254,29 +206,6 @@ def test_other_file_systems_are_left_alone(site, tmp_path_factory):
         assert ask(others[0], "os.fsync(fd)") == "None"
 
 
-@pytest.mark.parametrize("set_up", [EXT4, pytest.param(XFS, marks=LONG)], ids=["ext4", "xfs"])
-def test_a_shell_in_its_directory_is_spared_and_cannot_sync(site, set_up):
-    site.sh(set_up)
-    shell = site.start("os.chdir(path); serve()", "/mnt/volume")
-    assert site.fence() == "killed 0"
-    assert ask(shell, "os.fsync(os.open('file', os.O_RDONLY))") == "Input/output error"
-
-
-@pytest.mark.parametrize("path", [VOLUME, "/mnt/volume", "$D"])
-def test_readers_are_killed_because_they_could_sync(site, path):
-    site.sh(EXT4)
-    reader = site.start(READ, path)
-    assert site.fence() == "killed 1"
-    assert not ask(reader)
-
-
-def test_a_reader_that_is_started_again_blocks_nothing(site):
-    reader = f"sh -c 'exec 3<{site.device}; echo ready; exec sleep 1d'"
-    loop = site.space.start("sh", "-c", f"while :; do {reader}; done")
-    assert loop.stdout.readline() == "ready\n"
-    assert site.fence() == "killed 1"
-
-
 def test_an_overlay_on_covered_data_is_left_alone(site):
     site.sh(f"{FILL}; {ABOVE}; {EXT4}")
     bystander = site.start(WRITE, TOP)
@@ -284,23 +213,22 @@ def test_an_overlay_on_covered_data_is_left_alone(site):
     assert ask(bystander) == "alive"
 
 
-@pytest.mark.parametrize("at_risk", ["NOTHING", "WRITES"])
-def test_only_writers_are_killed_if_no_write_is_at_risk(site, at_risk):
+def test_only_writers_are_killed(site):
     site.sh(f"{EXT4}; {ABOVE}")
     reader, writer = site.start(READ, VOLUME), site.start(WRITE, TOP)
     site.sh("sync -f volume; mount -t tmpfs none volume/work")
-    assert site.fence(at_risk) == "killed 1"
+    assert site.fence() == "killed 1"
     assert (ask(reader, "os.fsync(fd)"), ask(writer)) == ("None", "")
 
 
 @contextmanager
-def blockable_site(tmp_path, set_up=EXT4):
+def blockable_site(tmp_path):
     """Yields a site with a file system, and a function that blocks the writes to its device."""
     with new_site(tmp_path) as outer, ExitStack() as cleanup:
         outer.sh("mkfs.ext4 -q $D; mount $D other; truncate -s 128M other/image")
         site = Site(outer.space, outer.sh("losetup --find --show other/image").strip())
         cleanup.callback(site.sh, "losetup --detach $D")
-        site.sh(f"{set_up}; sync -f volume")
+        site.sh(f"{EXT4}; sync -f volume")
 
         def block():
             site.sh("fsfreeze --freeze other")
@@ -309,10 +237,7 @@ def blockable_site(tmp_path, set_up=EXT4):
         yield site, block
 
 
-# An unmount waits in deactivate_super if another program's sync(2) has reached the volume first.
-IN_FILE_SYSTEM = "ext4|jbd2|btrfs|sync|dio|deactivate_super"
-# A search by another test can keep the mount busy for a moment.
-UNMOUNT = "print('ready', flush=True)\nwhile libc.umount(path.encode()): pass"
+IN_FILE_SYSTEM = "ext4|jbd2|sync|dio"
 
 
 def await_write(site, process):
@@ -328,16 +253,6 @@ def await_write(site, process):
     block_until(waits, "the program waits for its write")
 
 
-def test_a_program_that_waits_for_a_directory_is_killed(tmp_path):
-    with blockable_site(tmp_path) as (site, block):
-        site.sh("mount -o remount,sync volume")
-        program = site.start("os.chdir(path); serve()", "/mnt/volume")
-        block()
-        os.write(program.stdin.fileno(), b"os.rename('file', 'new')\n")
-        await_write(site, program)
-        assert site.fence("WRITES") == "killed 1"
-
-
 def test_the_search_does_not_wait_for_the_volume(tmp_path):
     """It tries paths of the upper directory that are not cached."""
     with blockable_site(tmp_path) as (site, block):
@@ -348,7 +263,7 @@ def test_the_search_does_not_wait_for_the_volume(tmp_path):
         block()
         words = ("dd", "if=/dev/zero", f"of={VOLUME}", "oflag=direct", "conv=notrunc")
         await_write(site, site.space.start(*words))
-        assert site.fence("WRITES") == "killed 2"
+        assert site.fence() == "killed 2"
 
 
 def test_a_call_that_hangs_is_abandoned_and_not_repeated():
@@ -363,110 +278,6 @@ def test_a_call_that_hangs_is_abandoned_and_not_repeated():
     assert threading.active_count() == before + 1
     release.set()
     block_until(lambda: probe("server", hang) == "late", "the call returns again")
-
-
-def test_the_unmount_of_another_device_explains_nothing(tmp_path, tmp_path_factory):
-    with (
-        loop_device(tmp_path_factory.mktemp("own"), MIB) as device,
-        blockable_site(tmp_path) as (other, block),
-    ):
-        site = Site(other.space, device)
-        site.start(IN_TRANSIT, "$D")
-        other.sh("echo new >volume/file")
-        block()
-        await_write(other, other.start(UNMOUNT, "/mnt/volume"))
-        assert site.fence() == f"refused: an unknown user of {device}"
-
-
-@pytest.mark.parametrize("set_up", [EXT4, pytest.param(BTRFS, marks=LONG)], ids=["ext4", "btrfs"])
-def test_an_unmount_in_progress_is_no_unknown_user(tmp_path, set_up):
-    with blockable_site(tmp_path, set_up) as (site, block):
-        site.sh("echo new >volume/file")
-        block()
-        await_write(site, site.start(UNMOUNT, "/mnt/volume"))
-        assert site.fence("WRITES") == "killed 0"
-
-
-# Like WAYS, with the words of the refusal.
-DOUBTS = {
-    "descriptor in a socket": ("true", IN_TRANSIT, "$D", "", "an unknown user of /dev/loop"),
-    "file in an io_uring": (EXT4, REGISTER, VOLUME, "umount --lazy volume", "with io_uring"),
-    "io_uring without a descriptor": (EXT4, MAPPED_RING, VOLUME, "", processes.LOCKED),
-    "such an io_uring beside another": (EXT4, SECOND_RING, VOLUME, "", processes.LOCKED),
-    "namesake of the upper directory": (
-        f"mkdir volume/upper; {EXT4}; {ABOVE}", WRITE, TOP, "umount -l volume", f"writes to {TOP}"
-    ),
-    "namesake of a relative upper directory": (
-        f"mkdir upper; {EXT4}; cd volume; {OVERLAY.format('.', '/mnt/top')}",
-        WRITE, TOP, "", f"writes to {TOP}",
-    ),
-    "unmounted overlay": (f"{EXT4}; {ABOVE}", WRITE, TOP, "umount -l top", "storage is unknown"),
-    "moved upper directory": (
-        f"{EXT4}; {ABOVE}", WRITE, TOP, "mount --move volume middle", f"writes to {TOP}"
-    ),
-    "hidden upper directory": (
-        f"{EXT4}; {ABOVE}", MAP, TOP, "umount --lazy volume", f"writes to {TOP}"
-    ),
-    "unmounted btrfs": (BTRFS, WRITE, VOLUME, "umount --lazy volume", "storage is unknown"),
-}  # fmt: skip
-
-
-@pytest.mark.parametrize("way", cases(DOUBTS))
-def test_a_doubt_is_reported_until_its_program_has_ended(site, way):
-    set_up, does, path, afterwards, words = DOUBTS[way]
-    site.sh(set_up)
-    writer = site.start(does, path)
-    site.sh(afterwards or "true")
-    answer = site.fence()
-    assert answer.startswith("refused:")
-    assert words in answer
-    assert ask(writer) == "alive"
-    ask(writer, "os._exit(0)")
-    block_until(lambda: site.fence() == "killed 0", "the doubt is gone")
-
-
-FIND = """
-from vastskyd.kernel.stacks import processes
-from vastskyd.kernel.stacks.stack import Stack
-def find():
-    users = processes.users(Stack([os.path.basename(path)]))
-    return sum(bool(each.writes or each.doubt) for each in users)
-serve()
-"""
-
-
-def searcher(site):
-    process = site.space.start(sys.executable, "-c", PROGRAM + FIND, site.device)
-    assert process.stdout.readline() == "ready\n"
-    return process
-
-
-def test_a_busy_ring_is_never_overlooked(site):
-    site.sh(EXT4)
-    site.start(BUSY_RING, VOLUME)
-    assert ask(searcher(site), "{find() for _ in range(10)}") == "{1}"
-
-
-def test_a_busy_ring_of_another_file_system_blocks_nothing_for_long(site):
-    site.sh(f"{EXT4}; touch other/file")
-    bystander = site.start(BUSY_RING, "/mnt/other/file")
-    block_until(lambda: site.fence() == "killed 0", "the ring has answered")
-    assert ask(bystander) == "alive"
-
-
-def test_an_inherited_mapping_of_a_ring_is_a_doubt_only_if_the_ring_writes(site):
-    site.sh(f"{EXT4}; touch other/file")
-    site.start(FORKED_RING, "/mnt/other/file")
-    assert site.fence(change="stacks.file_systems.shut_down = id") == "killed 0"
-    site.start(FORKED_RING, VOLUME)
-    assert processes.LOCKED in site.fence()
-
-
-def test_the_loop_device_of_a_wreck_is_not_stored_on_the_root_of_a_container(site):
-    site.sh(EXT4)
-    site.start("os.unshare(os.CLONE_NEWNS); os.chroot(path); serve()", "/mnt/volume")
-    with nobody_looks_for_one(), memory_loops.zeros(WRECK_FILE, MIB):
-        assert ask(searcher(site), "Stack([os.path.basename(path)]).backed_loops") == "{}"
 
 
 @pytest.mark.parametrize(
@@ -485,41 +296,6 @@ def test_a_locked_ring_is_not_taken_for_an_empty_one(monkeypatch, version, text,
     assert (ring and ring.files) == files
 
 
-HANG = "import threading; hang = lambda *_: threading.Event().wait(); "
-# What gives no answer during the search, and the words of the refusal.
-SILENCES = {
-    "ring": ("stacks.rings.parse = lambda _: None", processes.LOCKED),
-    "descriptors": (
-        "stacks.processes._targets = lambda _: os.listdir('/dev/null')", "does not show its files"
-    ),
-    "loop device": (f"{HANG}stacks.stack._ask_loop = stacks.stack.locate = hang", "not answer"),
-    "overlay": (f"{HANG}stacks.stack.capacity = hang", "whose storage is unknown"),
-}  # fmt: skip
-
-
-@pytest.mark.parametrize("silent", SILENCES)
-def test_a_missing_answer_is_a_doubt_until_it_arrives(site, silent):
-    change, words = SILENCES[silent]
-    site.sh(f"""{EXT4}; mkdir other/upper other/work; {OVERLAY.format("/mnt/other", "top")}
-        touch top/file""")
-    bystander = site.start(f"new_ring(); {WRITE}", TOP)
-    site.sh("umount --lazy top")
-    assert words in site.fence(change=change)
-    assert site.fence() == "killed 0"
-    assert ask(bystander) == "alive"
-
-
-@pytest.mark.long
-def test_a_covered_btrfs_is_reported_until_it_is_uncovered(site):
-    site.sh(BTRFS)
-    writer = site.start(WRITE, VOLUME)
-    site.sh("mount -t tmpfs none volume")
-    assert site.fence() == f"refused: a Btrfs whose mounts are hidden, on {site.device}"
-    site.sh("umount volume")
-    assert site.fence() == "killed 1"
-    assert not ask(writer)
-
-
 def test_a_loop_device_that_is_being_detached_does_not_end_the_search(site):
     site.sh(f"{EXT4}; truncate -s 8M volume/image")
     loop = site.sh("losetup --find --show volume/image").strip()
@@ -536,25 +312,6 @@ def test_a_failed_search_is_not_taken_for_a_removed_volume(monkeypatch):
     monkeypatch.setattr(kill_writers, "Stack", vanished)
     with pytest.raises(DeviceError, match="cannot search"):
         kill_writers.end_writers("absent")
-
-
-REFRESH = """
-from vastskyd.kernel.stacks.stack import Stack
-stack = Stack([os.path.basename(path)])
-serve()
-"""
-IS_INCLUDED = "any(each.point == '/mnt/top' for each in stack.refreshed().mounts[1])"
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("layer", [OVERLAY, IMAGE], ids=["overlay", "loop"])
-def test_a_reused_number_does_not_join_another_file_system_to_the_stack(site, layer):
-    site.sh(f"{EXT4}; mkdir other/upper other/work; {layer.format('/mnt/volume', 'top')}")
-    search = site.space.start(sys.executable, "-c", PROGRAM + REFRESH, site.device)
-    assert search.stdout.readline() == "ready\n"
-    assert ask(search, IS_INCLUDED) == "True"
-    site.sh(f"umount top; {layer.format('/mnt/other', 'top')}")
-    assert ask(search, IS_INCLUDED) == "False"
 
 
 STALL = """
@@ -579,41 +336,9 @@ def test_a_page_fault_on_another_device_does_not_hang_the_search(site, tmp_path_
         ask(program, "meanwhile(libc.memset, address, 1, 1)")
         ask(program, "meanwhile(libc.mprotect, address, 4096, mmap.PROT_READ)")
         with loop_device(tmp_path_factory.mktemp("other"), MIB) as device:
-            assert "a mapped file that cannot be identified" in Site(site.space, device).fence()
+            assert Site(site.space, device).fence() == "killed 0"
     finally:
         site.sh("fsfreeze --unfreeze volume")
-
-
-@pytest.mark.long
-def test_the_stalled_writers_of_two_volumes_do_not_protect_each_other(site, tmp_path_factory):
-    site.sh(f"{EXT4}; sync --file-system volume")
-    with loop_device(tmp_path_factory.mktemp("second"), 32 * MIB) as device:
-        site.sh(f"mkdir second; mkfs.ext4 -q {device}; mount {device} second")
-        site.sh("head -c 4096 /dev/zero >second/file; sync --file-system second")
-        programs = [site.start(STALL, path) for path in (VOLUME, "/mnt/second/file")]
-        site.sh("fsfreeze --freeze volume; fsfreeze --freeze second")
-        try:
-            for program in programs:
-                ask(program, "meanwhile(libc.memset, address, 1, 1)")
-                ask(program, "meanwhile(libc.mprotect, address, 4096, mmap.PROT_READ)")
-            assert processes.STALLED in site.fence()
-            assert processes.STALLED not in Site(site.space, device).fence()
-            assert processes.STALLED not in site.fence()
-        finally:
-            site.sh("fsfreeze --unfreeze volume; fsfreeze --unfreeze second; umount --lazy second")
-
-
-def test_a_process_that_stalls_after_the_first_search_keeps_the_writes_blocked(
-    tmp_path, monkeypatch
-):
-    stalled = processes.User(os.getpid() + 1, "late", doubt=processes.STALLED)
-    searches = iter([[], [stalled]])
-    monkeypatch.setattr(processes, "users", lambda stack: next(searches))
-    monkeypatch.setattr(processes, "is_dying", lambda pid: False)
-    monkeypatch.setattr(kill_writers.opens, "open_count", lambda name: 1)
-    monkeypatch.setattr(kill_writers.opens, "unexplained", lambda *_: [])
-    with loop_device(tmp_path, MIB) as device, pytest.raises(UnstoppableError, match="late"):
-        kill_writers.end_writers(Path(device).name, AtRisk.FLUSHES)
 
 
 async def test_volumes_are_searched_one_at_a_time():
@@ -629,38 +354,3 @@ async def test_volumes_are_searched_one_at_a_time():
 
     await asyncio.gather(*map(LinuxDeviceMapper(Calls()).end_writers, "abc"))
     assert most == [1, 1, 1]
-
-
-def put(path, text):
-    path.parent.mkdir(parents=True, exist_ok=True)
-    path.write_text(text)
-
-
-def test_the_kernels_servers_are_named(tmp_path, monkeypatch):
-    """The guest tests use real ones."""
-    for name in ("_LIO", "_NVMET", "_KSMBD"):
-        monkeypatch.setattr(servers, name, tmp_path / name)
-    # In a container, init may have another /dev.
-    monkeypatch.setattr(servers, "resolve", lambda path: locate(Path(path)))
-    monkeypatch.setattr(Stack, "may_have", lambda stack, path: stack.has(locate(Path(path))))
-    with loop_device(tmp_path, MIB) as device:
-        number = os.stat(device).st_rdev
-        major, minor = os.major(number), os.minor(number)
-        for store in ("iblock_1/lun", "iblock_8885/volume-0123"):
-            put(tmp_path / "_LIO" / store / "info", f"Major: {major} Minor: {minor}  CLAIMED")
-        put(tmp_path / "_LIO/iblock_1/other/info", "Major: 4095 Minor: 1  CLAIMED")
-        put(tmp_path / "_NVMET/nqn.own/namespaces/1/device_path", device)
-        put(tmp_path / "_KSMBD", "2 running 445 0")
-        found = servers.servers(Stack([Path(device).name]))
-    assert {each.device for each in found} == {f"{major}:{minor}"}
-    assert [each.name for each in found] == ["the LIO backstore lun", "", "the NVMe target nqn.own"]
-
-
-def test_links_go_down_although_one_has_vanished(site):
-    site.sh("ip link add one type veth peer name two; ip link set one up; ip link set two up")
-    code = (
-        "import socket; from vastskyd.kernel import networks; found = socket.if_nameindex();"
-        " socket.if_nameindex = lambda: [(99, 'gone'), *found]; networks.set_links_down()"
-    )
-    site.space.run(sys.executable, "-c", code)
-    assert [line.split()[0] for line in site.sh("ip -brief link show up").splitlines()] == ["lo"]

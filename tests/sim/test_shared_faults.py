@@ -7,7 +7,6 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from tests.sim.fixtures.caches import check_writers_are_killed_first
 from tests.sim.fixtures.recovery import lose, recover
 from tests.sim.fixtures.services import KINDS, ended
 from tests.sim.sharing import (
@@ -24,6 +23,9 @@ from tests.sim.sharing import (
     simulated,
 )
 from tests.tiers import Select, long_except, sweep
+from vastskyd.head.observer import observe
+from vastskyd.head.planning.actions import EndWriters, FailLegIo, HoldLegIo
+from vastskyd.head.planning.teardown import plan_teardown
 from vastskyd.head.shutdown import GENTLY_S, HeadShutdown
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
@@ -218,7 +220,10 @@ async def test_fenced_head_stops_answering_a_user_that_has_not_heard_of_it(rig: 
 async def test_fenced_head_kills_its_servers_before_any_io_fails(rig: Rig) -> None:
     """A user would pass such an error on to its programs, instead of waiting for the next head."""
     await rig.start("h1", "h2")
-    await check_writers_are_killed_first(rig.cluster, "h1")
+    observed = await observe(rig.world.ports("h1").kernel)
+    actions = plan_teardown(rig.cluster.state_of("v").id, observed, {}, force=True)
+    kinds = [type(action) for action in actions]
+    assert kinds.index(HoldLegIo) < kinds.index(EndWriters) < kinds.index(FailLegIo)
     await rig.finish()
 
 

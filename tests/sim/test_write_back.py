@@ -7,8 +7,8 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from tests.sim import runs, shapes
-from tests.sim.cluster import ALONE, APART, REBUILD_DELAY_S, Shape, SimCluster
-from tests.sim.fixtures.caches import check_writers_are_killed_first, lose_all_cached_writes
+from tests.sim.cluster import APART, REBUILD_DELAY_S, Shape, SimCluster
+from tests.sim.fixtures.caches import lose_all_cached_writes
 from tests.sim.fixtures.fault_plans import ScriptedFaults
 from tests.sim.fixtures.pools import has_old_contents, used
 from tests.sim.fixtures.recovery import lose, recover
@@ -31,12 +31,10 @@ from tests.sim.served import served_on
 from tests.sim.shapes import simulate
 from vastskyd.head.observer import observe
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.failure_domains import FailureDomain
 from vastskyd.model.cluster.records import CacheMode, Encryption, Layout, Transport
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import GIB, MIB
-from vastskyd.ports.devicemapper import AtRisk
 from vastskyd.simulator.faults import Fault, FaultKind
 from vastskyd.simulator.kernel.blocks import IoError, PowerLostError
 
@@ -290,23 +288,6 @@ async def test_unreachable_leg_is_awaited_when_the_other_has_lost_its_cache(
     else:
         with pytest.raises((IoError, PowerLostError)):
             await asyncio.wait_for(flush, 2 * REBUILD_DELAY_S)
-
-
-def test_forced_removal_kills_writers_before_a_flush_can_fail() -> None:
-    """md would acknowledge that flush."""
-
-    async def body(rig) -> None:
-        assert await check_writers_are_killed_first(rig.cluster, HEAD) is AtRisk.FLUSHES
-
-    run(body)
-
-
-@shapes.simulated(lambda: SimCluster(1, ALONE, copies_apart=FailureDomain.DISK))
-async def test_forced_removal_on_a_single_host_kills_writers_first(cluster: SimCluster) -> None:
-    """Its disks keep their caches enabled, although the volume is write-through."""
-    await cluster.do(new_volume(copies=2))
-    await cluster.attach(head="n1")
-    assert await check_writers_are_killed_first(cluster, "n1") is AtRisk.FLUSHES
 
 
 @pytest.mark.parametrize("then", ["reboot", "detach"])

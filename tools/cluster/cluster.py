@@ -504,7 +504,8 @@ class Cluster:
 
     def paths(self, head: str) -> int:
         """Counts the head's active multipath paths. NBD reports even a dead link as connected."""
-        said = self.lab[head].run("dmsetup status --target multipath | sed /-adapter-/d").stdout
+        command = "dmsetup status --target multipath | sed -e /-adapter-/d -e /-gate-/d"
+        said = self.lab[head].run(command).stdout
         return len(re.findall(r" \d+:\d+ A ", said))
 
     def networks(self, head: str, store: str) -> set[str]:

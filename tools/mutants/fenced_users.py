@@ -1,4 +1,4 @@
-"""Mutants of the search that keeps a fenced head's users from seeing a lost write succeed."""
+"""Mutants of what keeps a fenced head's users from seeing a lost write succeed."""
 
 from tools.mutants.mutant import Mutant, mutant
 
@@ -10,9 +10,7 @@ _PROCESSES = "kernel/stacks/processes.py"
 _PLAN = "tests/head/test_assembly.py::test_writers_are_killed_before_queued_io_fails"
 _KERNEL = "tests/kernel/test_kill_writers.py::test_"
 _KILLED = _KERNEL + "writers_are_killed[{}]"
-_DOUBT = _KERNEL + "a_doubt_is_reported_until_its_program_has_ended[{}]"
-_WITHHELD = "tests/sim/test_withheld_writes.py::test_"
-_BLOCKED = _WITHHELD + "the_write_stays_blocked_and_nothing_else_waits_for_it"
+_FENCED = "tests/sim/test_fenced_writes.py::test_"
 
 
 def _fence(name: str, off: str, file: str, change: tuple[str, str], test: str) -> Mutant:
@@ -38,7 +36,7 @@ MUTANTS = (
         "writers-not-looked-for",
         "the step that kills writers has no effect",
         "head/planning/actions.py",
-        ("killed = await kernel.dm.end_writers(self.dm_name, self.at_risk)", "killed = ()"),
+        ("killed = await kernel.dm.end_writers(self.dm_name)", "killed = ()"),
         "tests/sim/test_head_service.py::test_writers_of_a_fenced_volume_get_no_acknowledgement",
     ),
     _fence(
@@ -62,7 +60,7 @@ MUTANTS = (
         "writers-that-mapped",
         "programs that write by a mapping are not found",
         _PROCESSES,
-        ("            user.writes |= writes\n", ""),
+        ('fields[1][1::2] == "ws"', "False"),
         _KILLED.format("mapped file"),
     ),
     _fence(
@@ -94,101 +92,24 @@ MUTANTS = (
         _KILLED.format("loop"),
     ),
     _fence(
-        "later-syncs",
-        "a program can sync a file after the release",
-        _WRITERS,
-        ("        file_systems.shut_down(stack)\n", ""),
-        _KERNEL + "a_shell_in_its_directory_is_spared_and_cannot_sync[ext4]",
-    ),
-    _fence(
-        "late-stall",
-        "a process that stalls between two searches is ignored",
-        _WRITERS,
-        ("e.doubt in processes.UNANSWERED", "False"),
-        _KERNEL + "a_process_that_stalls_after_the_first_search_keeps_the_writes_blocked",
-    ),
-    _fence(
-        "stalled-writers",
-        "the searches of two volumes wait for each other's stalled writers",
-        _WRITERS,
-        ("if is_only_stalled:", "if False:"),
-        _KERNEL + "the_stalled_writers_of_two_volumes_do_not_protect_each_other",
-    ),
-    _fence(
-        "readers",
-        "a program that could sync a read-only descriptor is spared",
-        _WRITERS,
-        ("user.has_files or ", ""),
-        _KERNEL + "readers_are_killed_because_they_could_sync",
-    ),
-    _fence(
-        "waiting-programs",
-        "a program that waits for a change of a directory is spared",
-        _WRITERS,
-        (" or waits_for_io(user.pid)", ""),
-        _KERNEL + "a_program_that_waits_for_a_directory_is_killed",
-    ),
-    _fence(
-        "namesakes",
-        "any directory with the upper directory's path is taken for it",
-        _STACK,
-        (' and _changed_ns(f"{PROC}/{pid}/root{path}") == changed_ns', ""),
-        _DOUBT.format("namesake of the upper directory"),
-    ),
-    _fence(
-        "other-unmounts",
-        "another device's unmount explains an unknown user",
-        "kernel/stacks/opens.py",
-        ("    if counts[Transient.UNMOUNT]:", "    if False:"),
-        _KERNEL + "the_unmount_of_another_device_explains_nothing",
-    ),
-    _fence(
-        "unexplained-opens",
-        "an open that the search cannot explain is ignored",
-        "kernel/stacks/opens.py",
-        ("count_opens(users, number)) > 0", "count_opens(users, number)) > 1"),
-        _DOUBT.format("descriptor in a socket"),
-    ),
-    _fence(
-        "untraced-overlays",
-        "an overlay whose upper directory cannot be found is ignored",
-        _PROCESSES,
-        ("return mount.number in self._stack.unresolved", "return False"),
-        _DOUBT.format("moved upper directory"),
-    ),
-    _fence(
-        "servers-answer",
-        "the writes of a user that cannot be killed are released",
+        "gates-stay-open",
+        "a user that cannot be killed sees its flush succeed",
         _TEARDOWN,
-        ("AtRisk.WRITES if has_arrays", "AtRisk.NOTHING if has_arrays"),
-        _BLOCKED,
+        ("[CloseGates(tuple(gated))] if used and gated else []", "[]"),
+        _FENCED + "the_write_of_a_server_in_the_kernel_fails[{}]",
     ),
     _fence(
-        "thin-flushes",
-        "a user that cannot be killed sees a thin volume's flush succeed",
-        _TEARDOWN,
-        ("volume in observed.pools or ", ""),
-        _WITHHELD + "an_idle_server_counts_if_it_could_flush",
-    ),
-    _fence(
-        "own-leg-waits",
-        "the new head waits for the leg of a head with blocked writes",
-        "head/withheld.py",
-        ("await self._park(leg)", "pass"),
-        _BLOCKED,
+        "adopted-without-gates",
+        "a volume that the previous release has attached gets no gates",
+        "head/planning/assembly.py",
+        ("        or seen.lacks_gate\n", ""),
+        _FENCED + "a_volume_of_the_previous_release_gets_gates[{}]",
     ),
     _fence(
         "own-leg-waits-for-search",
         "the new head waits for the old head's search for users",
-        "head/withheld.py",
-        ("not search.done() or search.exception()", "search.done() and search.exception()"),
-        _WITHHELD + "the_new_head_does_not_wait_for_a_slow_search",
-    ),
-    _fence(
-        "shutdown-answers",
-        "a shutdown releases blocked writes while the network is up",
-        "head/shutdown.py",
-        ("        await self._kernel.shutdown.stop_network()\n", ""),
-        _WITHHELD + "a_shutdown_releases_it_only_without_a_network",
+        "head/writers.py",
+        ("() if search.done() else action.local", "()"),
+        _FENCED + "the_new_head_does_not_wait_for_a_slow_search",
     ),
 )

@@ -32,7 +32,7 @@ from vastskyd.head.snapshot_groups import SnapshotGroups
 from vastskyd.head.sync_settings import SyncSettings
 from vastskyd.head.turns import Releases
 from vastskyd.head.unmapping import Unmapping
-from vastskyd.head.withheld import Withheld
+from vastskyd.head.writers import end_writers
 from vastskyd.model.device_names import LegName
 from vastskyd.model.errors import VastskyError
 from vastskyd.model.ids import VolumeId
@@ -51,14 +51,12 @@ class BatchRunner:
         kernel: Kernel,
         clock: Clock,
         unmapping: Unmapping,
-        withheld: Withheld,
         resyncs: ResyncCounters,
         syncs: SyncSettings,
         changed: Callable[[], None],
     ) -> None:
         self._kernel = kernel
         self._unmapping = unmapping
-        self._withheld = withheld
         self._resyncs = resyncs
         self._syncs = syncs
         self._changed = changed
@@ -93,7 +91,7 @@ class BatchRunner:
         releases: Sequence[StopQueueing],
     ) -> None:
         """Starts the actions, unless the volume's last batch is still running."""
-        if batch and volume not in self.running and not self._withheld.postpones(batch):
+        if batch and volume not in self.running:
             task = self._run(volume, batch, releases)
             exposes, snapshots = any(map(exposes_volume, batch)), frozenset(map(snapshot_of, batch))
             self.running[volume] = Batch(task, revision, legs_changed(batch), exposes, snapshots)
@@ -155,7 +153,7 @@ class BatchRunner:
                 elif isinstance(action, ReleaseBase):
                     acted |= await self._unmapping.release_base(volume, action)
                 elif isinstance(action, EndWriters):
-                    await self._withheld.end_writers(volume, action)
+                    await end_writers(self._kernel, action)
                 elif isinstance(action, TakeStep) and action.group:
                     acted |= await self._groups.take(action)
                 else:

@@ -7,7 +7,7 @@ be stopped only after the network, so it is stopped here.
 
 import asyncio
 import logging
-from collections.abc import Callable, Container, Iterable
+from collections.abc import Iterable
 from contextlib import suppress
 
 from vastskyd.head.reliance import public_uuids
@@ -55,13 +55,9 @@ async def open_volumes(kernel: Kernel, desired: HeadDesiredState) -> set[VolumeI
 
 
 class Closing:
-    """`phase` is the last one that was read, which happens only while a volume is open. The
-    `withheld` volumes can be neither closed nor flushed."""
+    """`phase` is the last one that was read, which happens only while a volume is open."""
 
-    def __init__(
-        self, kernel: Kernel, clock: Clock, withheld: Callable[[], Container[VolumeId]]
-    ) -> None:
-        self._withheld = withheld
+    def __init__(self, kernel: Kernel, clock: Clock) -> None:
         self._kernel = kernel
         self._clock = clock
         self._open: dict[DmDevice, VolumeId] = {}
@@ -114,11 +110,7 @@ class Closing:
         found = open_devices(await self._kernel.dm.devices())
         served = await self._kernel.volume_target.served() if found else ()
         exported = {each.device for each in served if each.serving.mount is None}
-        return {
-            each: volume
-            for each, volume in found.items()
-            if each.device not in exported and volume not in self._withheld()
-        }
+        return {each: volume for each, volume in found.items() if each.device not in exported}
 
     async def _stop_programs(self, devices: tuple[str, ...]) -> bool:
         """Returns whether any may still exit."""

@@ -452,6 +452,7 @@ def _volume(name: VolumeDeviceName | CipherName, device: DmDevice) -> ObservedVo
         suspended=device.suspended,
         for_guest=isinstance(name, VolumeDeviceName) and name.for_guest,
         misses_flushes=device.misses_flushes,
+        lacks_gate=device.lacks_gate,
     )
 
 

@@ -57,7 +57,6 @@ from vastskyd.head.use_servers import UseExports
 from vastskyd.head.uses import Uses
 from vastskyd.head.volume_server import VolumeServer
 from vastskyd.head.waiting_io import WaitingIo
-from vastskyd.head.withheld import Withheld
 from vastskyd.model.api.requests import ListChanges
 from vastskyd.model.api.views import ChangeList, VolumeView
 from vastskyd.model.changes import without
@@ -132,8 +131,7 @@ class HeadRole:
         self._bad_blocks = BadBlockWatch(
             kernel, peers, clock, self._masks, self._start, self._scrubber.run_alone, self._wake
         )
-        self.withheld = Withheld(kernel, clock)
-        self._uses = Uses(node, addresses, kernel, peers, clock, changed, routes, self.withheld)
+        self._uses = Uses(node, addresses, kernel, peers, clock, changed, routes)
         self._exports = UseExports(kernel.use_servers, clock, self._wake)
         self._bases: dict[VolumeId, ObservedVolume] = {}
         self._waits, self._blocked = LegWaits(), BlockedVolumes(kernel, clock, self._wake)
@@ -142,7 +140,7 @@ class HeadRole:
         self._unmapping = Unmapping(kernel, self._server)
         self._syncs = SyncSettings(kernel.md, clock, self._delays)
         self._batches = BatchRunner(
-            kernel, clock, self._unmapping, self.withheld, self._resyncs, self._syncs, changed
+            kernel, clock, self._unmapping, self._resyncs, self._syncs, changed
         )
         self._plan: dict[VolumeId, Memo[..., Plan]] = {}
         self._desired: HeadDesiredState | None = None
@@ -183,7 +181,7 @@ class HeadRole:
         with suppress(TimeoutError):
             await asyncio.wait_for(self._has_left.wait(), GENTLY_S)
             await self.stop()
-            await HeadShutdown(self._kernel, self._clock).run(needs_network=True)
+            await HeadShutdown(self._kernel, self._clock).run()
             self._desired = HeadDesiredState()
 
     def _wake(self, key: str) -> None:
@@ -424,7 +422,6 @@ class HeadRole:
             lacks_parity=not self._kernel.md.supports_parity(),
             uses=tuple(sorted(self._uses.statuses.values(), key=attrgetter("volume"))),
             kernel_lacks=self._observer.kernel_lacks,
-            withheld=self.withheld.report(),
         )
 
     async def introduce(self, inventory: HostInventory) -> HostInventory:
@@ -488,7 +485,7 @@ class HeadRole:
             act, problem = self._batches.running.get(spec.id), self._batches.problems.get(spec.id)
             plan = explained(plan, act, readers, problem)
             gone = not spec.attached and spec.id not in observed.volume_ids()
-            plans[spec.id] = Plan((), None) if gone else self.withheld.amend(spec, plan, observed)
+            plans[spec.id] = Plan((), None) if gone else plan
         return plans
 
     def _is_draining(self, volume: VolumeId) -> bool:
@@ -541,17 +538,16 @@ class HeadRole:
         """Removes volumes and connections that are not in the desired state: they were fenced, or
         left by a crash.
         """
-        wanted, known = self._observer.specs, {*self._batches.running, *self.withheld.volumes()}
+        wanted = self._observer.specs
         for volume in observed.volume_ids():
             if volume not in wanted:
-                if volume not in known:
+                if volume not in self._batches.running:
                     log.warning(
                         "volume %s is no longer attached to this head: it was fenced, and its "
                         "devices are removed",
                         volume,
                     )
                 self._begin(volume, plan_teardown(volume, observed, failures, force=True), revision)
-        self.withheld.forget_removed(observed)
         keep = wanted_paths(desired, observed, self._unmapping.users)
         for action in plan_orphan_paths(observed, keep):
             self._cut(action)

@@ -9,9 +9,6 @@ relies on a write that only some legs have. A working volume in use is closed fi
 by force only if that fails. Without a shutdown, it is left alone. The same holds for the uses of
 shared volumes. Their export servers are stopped, so other hosts queue their I/O until another head
 has taken over.
-
-Writes whose users cannot be killed are released last, once the host has no network on which they
-could be acknowledged.
 """
 
 import asyncio
@@ -38,14 +35,12 @@ from vastskyd.head.planning.observed import (
 )
 from vastskyd.head.planning.teardown import plan_orphan_paths, plan_teardown
 from vastskyd.head.planning.uses import plan_removal
-from vastskyd.head.withheld import Withheld
 from vastskyd.model.cluster.pools import PoolCondition, is_out_of_metadata
 from vastskyd.model.cluster.records import Transport
 from vastskyd.model.device_names import UseName
 from vastskyd.model.errors import NotFoundError
 from vastskyd.model.ids import VolumeId
 from vastskyd.ports.host import Clock, Kernel
-from vastskyd.ports.shutdown import ShutdownPhase
 from vastskyd.ports.tasks import cancel_all
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 from vastskyd.ports.volume_target import ServedVolume
@@ -57,7 +52,6 @@ log = logging.getLogger(__name__)
 GENTLY_S = 15.0
 AT_MOST_S = 60.0
 _PAUSE_S = 0.2
-_ISOLATIONS_MAX, _ISOLATION_PAUSE_S = 10, 2.0
 _GONE = LegFailure(broken=False, message="no path when the host shut down")
 
 
@@ -70,15 +64,11 @@ class HeadShutdown:
         self._cut: set[str] = set()
         self._servers: tuple[str, ...] = ()
         self._devices, self._gently_s = 0, GENTLY_S
-        self._withheld = Withheld(kernel, clock)
-        self._searched: dict[VolumeId | UseName, VolumeId] = {}  # searches that have not ended
-        self._is_isolated = False
-        self._closing = Closing(kernel, clock, self._withheld.volumes)
+        self._closing = Closing(kernel, clock)
         self._given_up: frozenset[VolumeId] = frozenset()
 
-    async def run(self, *, needs_network: bool = False) -> None:
-        """Closes the volumes, and then removes them within AT_MOST_S. Withheld writes stay queued
-        if the host still `needs_network`, or is not shutting down."""
+    async def run(self) -> None:
+        """Closes the volumes, and then removes them within AT_MOST_S."""
         closing = asyncio.create_task(self._closing.run(), name="closing")
         try:
             await self._stop_serving()
@@ -86,10 +76,6 @@ class HeadShutdown:
                 await self._look(0.0)  # a program may be unable to exit until its I/O fails
             self._given_up = closing.result()
             await self._remove_all()
-            if (self._withheld.volumes() or self._searched) and not needs_network:
-                await self._try_to_isolate()
-            if self._is_isolated:
-                await self._remove_all()
         finally:
             await cancel_all(closing, *self._busy.values(), *self._stops.values())
 
@@ -101,22 +87,6 @@ class HeadShutdown:
                     await self._clock.sleep(_PAUSE_S)
         except TimeoutError:
             log.error("some volumes could not be removed; the shutdown continues")
-
-    async def _try_to_isolate(self) -> None:
-        for _ in range(_ISOLATIONS_MAX):
-            if await self._tried("stop the network", self._isolate()):
-                return
-            await self._clock.sleep(_ISOLATION_PAUSE_S)
-
-    async def _isolate(self) -> None:
-        if await self._kernel.shutdown.phase() is ShutdownPhase.NONE:
-            return
-        log.warning("the network is stopped, so that blocked writes reach no client")
-        await self._kernel.shutdown.stop_network()
-        self._given_up |= self._withheld.volumes().union(self._searched.values())
-        await cancel_all(*(self._busy[each] for each in self._searched if each in self._busy))
-        self._withheld = Withheld(self._kernel, self._clock)
-        self._is_isolated = True
 
     async def _stop_serving(self) -> None:
         """Begins to stop the served volumes. An unmount may wait until queued I/O has failed."""
@@ -136,8 +106,7 @@ class HeadShutdown:
     async def _look(self, after_s: float) -> bool:
         """Starts the next actions of each volume. Returns whether anything is left to wait for. A
         volume whose kernel call hangs does not delay others."""
-        withheld = self._withheld.volumes()
-        stopping = {volume for volume, task in self._stops.items() if not task.done()} - withheld
+        stopping = {volume for volume, task in self._stops.items() if not task.done()}
         try:
             observed = await observe(self._kernel)
         except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
@@ -153,7 +122,7 @@ class HeadShutdown:
         waiting = await self._cut_dead_paths(observed) or bool(self._busy or stopping)
         waiting |= await self._stop_sharing(observed, forced=forced)
         for volume in observed.volume_ids():
-            if volume in stopping and not (forced or self._is_isolated):
+            if volume in stopping and not forced:
                 continue
             is_given_up = volume in self._given_up
             actions = next_actions(volume, observed, forced=forced, is_given_up=is_given_up)
@@ -198,32 +167,22 @@ class HeadShutdown:
         self, key: VolumeId | UseName, volume: VolumeId, actions: tuple[DeviceAction, ...]
     ) -> bool:
         """Starts the actions of a volume or use. Returns whether they are worth waiting for."""
-        if not actions or self._withheld.postpones(actions):
+        if not actions:
             return False
         if key not in self._busy:
-            self._busy[key] = asyncio.create_task(self._act(key, volume, actions))
+            self._busy[key] = asyncio.create_task(self._act(volume, actions))
         return True
 
-    async def _act(
-        self, key: VolumeId | UseName, volume: VolumeId, actions: tuple[DeviceAction, ...]
-    ) -> None:
+    async def _act(self, volume: VolumeId, actions: tuple[DeviceAction, ...]) -> None:
         for action in actions:
-            if not await self._tried(f"volume {volume}", self._run(key, volume, action)):
+            if not await self._tried(f"volume {volume}", self._run(action)):
                 return
 
-    async def _run(self, key: VolumeId | UseName, volume: VolumeId, action: DeviceAction) -> None:
-        if not isinstance(action, EndWriters):
-            await action.run(self._kernel)
-        elif self._is_isolated:
-            with suppress(TimeoutError):
-                async with asyncio.timeout(GENTLY_S):
-                    await self._tried(action.dm_name, EndWriters(action.dm_name).run(self._kernel))
-        else:
-            self._searched[key] = volume
-            try:
-                await self._withheld.end_writers(volume, action)
-            finally:
-                del self._searched[key]
+    async def _run(self, action: DeviceAction) -> None:
+        """A search for writers that hangs must not keep the queued I/O from failing."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(GENTLY_S if isinstance(action, EndWriters) else None):
+                await action.run(self._kernel)
 
     async def _tried(self, what: str, act: Awaitable[object]) -> bool:
         try:

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 import msgspec
 
 from vastskyd.head.legs.connections import retry_pause_s
-from vastskyd.head.planning.actions import DeviceAction, Disconnect, EndWriters, UnmapVolume
+from vastskyd.head.planning.actions import DeviceAction, Disconnect, UnmapVolume
 from vastskyd.head.planning.assembly import Plan
 from vastskyd.head.planning.encryption import MapCrypt
 from vastskyd.head.planning.observed import (
@@ -35,7 +35,6 @@ from vastskyd.head.planning.uses import (
     plan_removal,
     plan_use,
 )
-from vastskyd.head.withheld import Withheld
 from vastskyd.model.changes import without
 from vastskyd.model.device_names import PathName, UseName
 from vastskyd.model.errors import BusyError, InvalidError, UnreachableError, VastskyError
@@ -112,9 +111,7 @@ class Uses:
         clock: Clock,
         changed: Callable[[], None],
         routes: RouteMonitor,
-        withheld: Withheld,
     ) -> None:
-        self._withheld = withheld
         self._routes = routes
         self._node = node
         self._addresses = addresses
@@ -192,8 +189,7 @@ class Uses:
         if work.connecting is not None:
             work.connecting.cancel()
         actions = plan_removal(seen, work.cut, force=True)
-        is_withheld = seen.name.volume in self._withheld.volumes()
-        if seen.top is not None and work.acting is None and not is_withheld:
+        if seen.top is not None and work.acting is None:
             log.warning("this host may no longer use %s: it is removed", seen.top.dm_name)
         self._begin(work, seen, actions)
         if not (work.tasks() or actions):
@@ -225,7 +221,7 @@ class Uses:
     # --- devices ----------------------------------------------------------------------------
 
     def _begin(self, work: _Work, seen: ObservedUse, actions: tuple[DeviceAction, ...]) -> None:
-        if actions and work.acting is None and not self._withheld.postpones(actions):
+        if actions and work.acting is None:
             work.actions = actions
             work.acting = asyncio.create_task(self._act(work, seen), name=f"use {seen.name.volume}")
 
@@ -245,9 +241,6 @@ class Uses:
         """Returns whether anything has changed."""
         if isinstance(action, UnmapVolume) and not action.force:
             return await self._unmap(work, action)
-        if isinstance(action, EndWriters):
-            await self._withheld.end_writers(seen.name.volume, action)
-            return True
         await action.run(self._kernel)
         if isinstance(action, ReloadLink | ReloadUse):
             work.reloaded.add(action.path)

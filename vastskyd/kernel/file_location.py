@@ -14,8 +14,6 @@ _STATX_BTIME, _STATX_MNT_ID = 0x800, 0x1000
 _STATX = struct.Struct("28xH98xIIIIQ104x")
 # stx_mask, and the seconds of stx_btime.
 _BIRTH = struct.Struct("I76xq168x")
-# f_type of statfs(2), and its values for tmpfs and hugetlbfs.
-_STATFS_BYTES, _KIND, _IN_MEMORY = 256, struct.Struct("=I"), (0x01021994, 0x958458F6)
 _LIBC = ctypes.CDLL(None)
 
 
@@ -57,16 +55,3 @@ def created_s(path: Path) -> int:
         return 0
     mask, seconds = _BIRTH.unpack(status.raw)
     return int(seconds) if mask & _STATX_BTIME else 0
-
-
-def capacity(path: Path | str) -> int:
-    """Returns the size of a file's file system in bytes. Returns 0 if the file is gone, or if that
-    file system only keeps data in memory. Raises OSError if it fails."""
-    status = ctypes.create_string_buffer(_STATFS_BYTES)
-    if not _LIBC.statfs(os.fsencode(path), status) and _KIND.unpack_from(status)[0] in _IN_MEMORY:
-        return 0
-    try:
-        found = os.statvfs(path)
-    except FileNotFoundError:
-        return 0
-    return found.f_blocks * found.f_frsize

@@ -1,7 +1,6 @@
 """Lists the networks of this host's interfaces (rtnetlink(7)). Every head does so every few
 seconds, so this neither starts a process nor imports pyroute2."""
 
-import errno
 import fcntl
 import ipaddress
 import socket
@@ -18,9 +17,8 @@ _IFA_ADDRESS, _IFA_LOCAL, _IFA_RT_PRIORITY = 1, 2, 9
 _FLOATING_METRIC = struct.pack("=I", 1987275641)  # see transports/served/steps/network.bash
 _NLMSG_DONE = 3
 # See netdevice(7).
-_SIOCGIFNAME, _SIOCGIFFLAGS, _SIOCSIFFLAGS = 0x8910, 0x8913, 0x8914
-_IFF_UP, _IFF_LOOPBACK, _IFF_RUNNING = 0x1, 0x8, 0x40
-_FLAGS_REQUEST = struct.Struct("=16sH22x")  # ifreq
+_SIOCGIFNAME, _SIOCGIFFLAGS = 0x8910, 0x8913
+_IFF_RUNNING = 0x40
 _NETWORKS_MAX = 256
 
 Interface = ipaddress.IPv4Interface | ipaddress.IPv6Interface
@@ -63,24 +61,6 @@ def link_in(network: str) -> str:
     """Returns the interface that gets the network's floating addresses, or "". Raises OSError."""
     index = _links().get(network)
     return "" if index is None else socket.if_indextoname(index)
-
-
-def set_links_down() -> None:
-    """Sets all interfaces down, except for the loopback interface. Raises OSError."""
-    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as any_socket:
-        for _, name in socket.if_nameindex():
-            try:
-                _set_down(any_socket, name.encode())
-            except OSError as error:
-                if error.errno != errno.ENODEV:  # such as the veth of a container that has stopped
-                    raise
-
-
-def _set_down(any_socket: socket.socket, name: bytes) -> None:
-    answer = fcntl.ioctl(any_socket, _SIOCGIFFLAGS, _FLAGS_REQUEST.pack(name, 0))
-    _, flags = _FLAGS_REQUEST.unpack(answer)
-    if not flags & _IFF_LOOPBACK:
-        fcntl.ioctl(any_socket, _SIOCSIFFLAGS, _FLAGS_REQUEST.pack(name, flags & ~_IFF_UP))
 
 
 def _links() -> dict[str, int]:

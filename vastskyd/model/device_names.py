@@ -23,6 +23,7 @@ _EXTENT = re.compile(r"VASTSKY-EXTENT-([0-9a-f]{16})")
 _LEG = re.compile(r"VASTSKY-LEG-([0-9a-f]{24})-(\d{1,4})-([0-9a-f]{16})-(\d{1,10})")
 _SPLIT = re.compile(r"VASTSKY-SPLIT-([0-9a-f]{16})-(\d{1,10})-(\d{1,2})-(\d{1,10})")
 _MASK = re.compile(r"VASTSKY-MASK-([0-9a-f]{16})-(\d{1,10})-[A-Z]+")
+_GATE = re.compile(r"VASTSKY-GATE-(\d+:\d+)-[a-z]+")
 _ADAPTER = re.compile(r"VASTSKY-ADAPTER-(\d+:\d+)-[a-z0-9]+")
 _MIRROR = re.compile(r"VASTSKY-(?:MIRROR|COPIES)-([0-9a-f]{24})-(\d{1,4})-(\d{1,10})")
 _CHANGE = re.compile(r"VASTSKY-CHANGE-([0-9a-f]{24})-(\d{1,4})-(\d{1,10})")
@@ -456,6 +457,28 @@ class AdapterName(msgspec.Struct, frozen=True):
         """Returns the name for the UUID of any of its devices."""
         match = _ADAPTER.fullmatch(dm_uuid)
         return match and AdapterName(match[1])
+
+
+GATE_NAME_PREFIX = "vastsky-link-gate-"
+
+
+class GateName(msgspec.Struct, frozen=True):
+    """The parts of the gate above the device with the number `below`, which they keep open."""
+
+    below: str
+
+    def dm_name(self, part: str) -> str:
+        """Has the prefix of links, like an adapter."""
+        return f"{GATE_NAME_PREFIX}{self.below}-{part}"
+
+    def dm_uuid(self, part: str) -> str:
+        return f"VASTSKY-GATE-{self.below}-{part}"
+
+    @staticmethod
+    @lru_cache(_CACHE_SIZE)
+    def parse(dm_uuid: str) -> "GateName | None":
+        match = _GATE.fullmatch(dm_uuid)
+        return match and GateName(match[1])
 
 
 def volume_dm_name(name: str) -> str:

@@ -4,7 +4,6 @@ Each has a message and, where possible, a hint with the next step. Between hosts
 error is identified by its `code`.
 """
 
-from collections.abc import Iterable
 from typing import ClassVar, Final
 
 import msgspec
@@ -46,24 +45,6 @@ class BusyError(VastskyError):
     """The object is in use, and the message names the user; or the server is overloaded."""
 
     code = "Busy"
-
-
-class UnstoppableError(BusyError):
-    """A device's queued writes must stay queued, because `users` would see them succeed and cannot
-    be killed. It is sent as a BusyError."""
-
-    users = ""
-
-    @classmethod
-    def of(cls, device: str, users: Iterable[str]) -> "UnstoppableError":
-        listed = "; ".join(users)[: TEXT_LENGTH_MAX // 4]
-        error = cls(
-            f"the last writes to {device} stay blocked, so that they are not acknowledged to"
-            f" {listed}",
-            hint="stop these users; if that hangs, reboot the host",
-        )
-        error.users = listed
-        return error
 
 
 class NoSpaceError(VastskyError):

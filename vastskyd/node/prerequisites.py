@@ -45,7 +45,7 @@ def needs_of(roles: Collection[Role], networks: int, *, nbd: bool, tls: bool) ->
             needs.programs.append("qemu-storage-daemon")
             needs.files.append("vastsky-export@.service")
     if Role.HEAD in roles:
-        needs.modules += ["dm-multipath", "dm-round-robin", "dm-delay", "dm-zero", "raid1"]
+        needs.modules += ["dm-multipath", "dm-round-robin", "dm-delay", "dm-zero", "loop", "raid1"]
         needs.programs.append("mdadm")
         needs.files.append("vastsky-let-go.service")
         if networks > 1:

@@ -1,7 +1,7 @@
 """Defines the port for device-mapper."""
 
 from collections.abc import Collection
-from enum import Enum, StrEnum, auto
+from enum import StrEnum
 from typing import Protocol
 
 import msgspec
@@ -19,16 +19,6 @@ SEARCH_TIMEOUT_S = 180.0
 SEARCH_EFFORTS_S = (0.5, 10.0, 120.0)
 
 
-class AtRisk(Enum):
-    """What a device's users could wrongly see succeed once its queued I/O is released."""
-
-    NOTHING = auto()
-    WRITES = auto()
-    """The writes in flight. md acknowledges one that any leg has completed."""
-    FLUSHES = auto()
-    """These, and later flushes, although earlier writes are only in a cache."""
-
-
 class LinearTarget(msgspec.Struct, frozen=True):
     """Maps `length_bytes` of `device`, starting at `offset_bytes`. A device's targets are
     concatenated."""
@@ -44,6 +34,7 @@ class DmDevice(msgspec.Struct, frozen=True):
 
     `misses_flushes` is set only for a base or a link: it has a write cache, but a device that maps
     it drops flushes and FUA. Ensuring that device again reloads its table.
+    `lacks_gate`: it maps a volume to an array without a gate, until it is ensured again.
     """
 
     name: str
@@ -55,6 +46,7 @@ class DmDevice(msgspec.Struct, frozen=True):
     suspended: bool = False
     named: bool = True
     misses_flushes: bool = False
+    lacks_gate: bool = False
 
 
 class PathCondition(StrEnum):
@@ -245,21 +237,20 @@ class DeviceMapper(Protocol):
         leg or mirror. If the kernel does not ensure that, later tables get alignment filters."""
 
     async def replace_with_error(self, name: str) -> None:
-        """Fails all future reads and writes of the device. Used for an open device that must be
-        removed. Its flushes may succeed: Linux replaces a multipath table only with dm-error."""
+        """Fails all future I/O of the device, except for the flushes of a leg or a copy device.
+        Used for an open device that must be removed."""
 
     async def flush(self, name: str) -> bool:
         """Waits for the device's I/O in flight, and then flushes it. Returns False if the flush
         fails. Raises LateError while the I/O is held."""
 
-    async def end_writers(self, name: str, at_risk: AtRisk = AtRisk.NOTHING) -> tuple[str, ...]:
-        """Kills all processes that write to the device, or to a device or file system above it.
-        Returns their descriptions, such as "fio (pid 812)".
+    async def close_gates(self, devices: tuple[str, ...]) -> None:
+        """Fails each later flush and FUA write that a volume or a pool sends to these arrays and
+        copy devices, for as long as they exist. Waits for no I/O."""
 
-        If anything is `at_risk`, no user can see a write's result when it returns: it also shuts
-        down the file systems, and kills the readers, which could still sync a file. It raises
-        UnstoppableError instead if a user cannot be killed or identified. No new write must be
-        able to succeed by then."""
+    async def end_writers(self, name: str) -> tuple[str, ...]:
+        """Kills the processes that it finds writing to the device, or to a device or file system
+        above it. Returns their descriptions, such as "fio (pid 812)"."""
 
     async def rename(self, name: str, new_name: str) -> None:
         """Renames a volume's device online, and waits until the new name can be opened."""

@@ -31,8 +31,5 @@ class HostShutdown(Protocol):
     async def flush(self, device: str) -> None:
         """Makes the device's completed writes durable."""
 
-    async def stop_network(self) -> None:
-        """Sets all links down, so that no server on this host can answer a client."""
-
     async def restart_daemon(self) -> None:
         """Makes vastskyd exit, so that systemd starts it again."""

@@ -52,6 +52,7 @@ class PoolStatus(msgspec.Struct, frozen=True):
     block_bytes: int = POOL_BLOCK_BYTES
     unknown: bool = False
     outdated: bool = False
+    lacks_gate: bool = False  # as in DmDevice
     snapshot_bytes: int = 0  # as in PoolReport; added by the head
 
 

@@ -12,9 +12,9 @@ import msgspec
 
 from vastskyd.kernel import device_users, direct_io, idle_zeroing, subprocesses, sysfs
 from vastskyd.kernel.call_client import Calls
-from vastskyd.kernel.devicemapper import mirrors, rewrites
+from vastskyd.kernel.devicemapper import loops, mirrors, rewrites
 from vastskyd.kernel.md import stored_log, superblock
-from vastskyd.model.device_names import ISCSI_VENDOR, MASK_FILE, NQN_PREFIX, WRECK_FILE
+from vastskyd.model.device_names import ISCSI_VENDOR, NQN_PREFIX
 from vastskyd.model.errors import ConflictError, DeviceError, VastskyError
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.ondisk.disk_metadata import (
@@ -379,8 +379,7 @@ def _kernel_names() -> tuple[str, ...]:
 
 def _has_file(loop: Path) -> bool:
     file = sysfs.attribute(loop / "loop" / "backing_file")
-    own = (f"/memfd:{MASK_FILE} ", f"/memfd:{WRECK_FILE} ")
-    return file is not None and not file.startswith(own)
+    return file is not None and not loops.is_internal(loop.name)
 
 
 def _is_leg(device: Path) -> bool:

@@ -107,21 +107,3 @@ def await_release(cluster: Cluster, *volumes: str) -> None:
         eventually(f"{volumes} are released", lambda: not with_devices(head, *volumes), LIMIT_S)
     finally:
         print(with_devices(head, *volumes), cluster[MANAGER].run("vastskyctl status").stdout)
-
-
-def await_withheld(cluster: Cluster, volume: str, user: str) -> None:
-    """Waits until `status` names the host, the volume, the user and the remedy."""
-
-    start = f"node {HEAD} keeps its last writes to volume {volume} blocked"
-
-    def reported():
-        problems = [each for each in cluster.hosts.status().worst_problems if start in each.message]
-        return [each for each in problems if user in each.message]
-
-    try:
-        (problem,) = eventually(f"status names {user}", reported, LIMIT_S / 3)
-    finally:
-        print(cluster[MANAGER].run("vastskyctl status").stdout)
-    assert problem.kind == "writes-withheld"
-    assert f"reboot {HEAD}" in problem.hint
-    assert with_devices(cluster[HEAD], volume)

@@ -12,7 +12,6 @@ from tests.cluster.apart.fencing_fixtures import (
     SUCCESSOR,
     Counter,
     await_release,
-    await_withheld,
     create,
     fail_over,
     isolate,
@@ -67,7 +66,7 @@ RELEASED = {
         "/dev/mapper/own",
     ),
     "swap": Use("mkswap -q $D; swapon $D", options="--thin"),
-    "loop": Use("losetup /dev/loop7 $D", "/dev/loop7"),
+    "loop": Use("losetup /dev/loop700 $D", "/dev/loop700"),
     "container": Use(
         f"{EXT4}; mkdir $M/upper $M/work; cp $M/file $M/upper; sync -f $M",
         "/media/file",
@@ -90,32 +89,21 @@ RELEASED = {
         size="32M",
     ),
 }
-# With the words that name the user, and the command that stops it.
-WITHHELD = {
-    "lio": (
-        Use(
-            f"{EXT4}; modprobe target_core_file; mkdir -p {LIO};"
-            f" echo fd_dev_name=$M/file,fd_dev_size=1048576 >{LIO}/control; echo 1 >{LIO}/enable",
-            "$M/file",
-        ),
-        "the LIO backstore lun",
-        f"rmdir {LIO}",
+# Users that the search for writers cannot kill, or cannot find.
+UNSEEN = {
+    "lio": Use(
+        f"{EXT4}; modprobe target_core_file; mkdir -p {LIO};"
+        f" echo fd_dev_name=$M/file,fd_dev_size=1048576 >{LIO}/control; echo 1 >{LIO}/enable",
+        "$M/file",
     ),
-    "nvmet": (
-        Use(f"mkdir -p {NVMET}; echo -n $D >{NVMET}/device_path; echo 1 >{NVMET}/enable", "$D"),
-        "the NVMe target nqn.2027-01.test:own",
-        f"rmdir {NVMET}",
+    "nvmet": Use(
+        f"mkdir -p {NVMET}; echo -n $D >{NVMET}/device_path; echo 1 >{NVMET}/enable", "$D"
     ),
-    "hidden": (
-        Use(BTRFS, "$M/file", isolated="mount -t tmpfs none $M", size="64M"),
-        "a Btrfs whose mounts are hidden",
-        "umount /mnt/hidden",
+    "hidden": Use(BTRFS, "$M/file", isolated="mount -t tmpfs none $M", size="64M"),
+    "hidden-thin": Use(
+        BTRFS, "$M/file", isolated="mount -t tmpfs none $M", size="64M", options="--thin"
     ),
-    "unknown": (
-        Use(f"{DETACHED} {PASS_DESCRIPTOR}", "$D"),
-        "an unknown user of /dev/dm-",
-        "pkill -f '[h]idden-open'",
-    ),
+    "unknown": Use(f"{DETACHED} {PASS_DESCRIPTOR}", "$D"),
 }
 SHARE = "share"
 # It writes to another file system, which is mounted on a directory of a volume.
@@ -186,19 +174,15 @@ def test_known_users_are_released_without_a_reboot(cluster: Cluster) -> None:
     head.run("pgrep -xf 'sleep 1d' && pgrep -xf 'sleep 2d'")
 
 
-def test_other_users_keep_the_writes_blocked_until_they_are_stopped(cluster: Cluster) -> None:
-    head, uses = cluster[HEAD], {name: row[0] for name, row in WITHHELD.items()}
-    for name, use in uses.items():
+def test_unseen_users_get_errors(cluster: Cluster) -> None:
+    head = cluster[HEAD]
+    for name, use in UNSEEN.items():
         begin(cluster, name, use)
-    before = fence_all(cluster, uses)
-    cluster.kill_daemon(HEAD)
-    for name, (_, user, _) in WITHHELD.items():
-        await_withheld(cluster, name, user)
-        cluster.healthy(name, limit_s=LIMIT_S)
-    for name, (_, _, stop) in WITHHELD.items():
+    before = fence_all(cluster, UNSEEN)
+    await_release(cluster, *UNSEEN)
+    for name in UNSEEN:
         writer = Counter(head, name)
-        assert writer.is_running()
-        head.run(stop, LIMIT_S)
-        await_release(cluster, name)
-        eventually("its writer is killed", lambda w=writer: not w.is_running(), LIMIT_S)
+        eventually("its writer has ended", lambda w=writer: not w.is_running(), LIMIT_S)
         assert writer.acknowledged() == before[name]
+        cluster.healthy(name, limit_s=LIMIT_S)
+    assert "OSError" in head.run("cat /run/hidden.err").stdout

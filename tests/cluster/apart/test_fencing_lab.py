@@ -10,7 +10,6 @@ from tests.cluster.apart.fencing_fixtures import (
     SUCCESSOR,
     Counter,
     await_release,
-    await_withheld,
     create,
     fail_over,
     isolate,
@@ -26,11 +25,8 @@ from tools.cluster.hosts import MANAGER
 pytestmark = pytest.mark.lab
 
 ROUNDS = 5
-# The NFS server keeps all writes to its volume blocked, so only the other one is released.
 PLAIN, EXPORTED = "plain", "exported"
 FILES = {"file": "file", "overlay": "upper/file", "loop": "image", "nfs": "shared/file"}
-# systemd waits for each of the NFS server's stop commands, and for the unmount.
-SHUTDOWN_S = 1200
 
 PREPARE = """set -e
 mkfs.ext4 -q -b 4096 /dev/vastsky/{0}; mount --mkdir /dev/vastsky/{0} /mnt/{0}; cd /mnt/{0}
@@ -84,18 +80,13 @@ def run_round(cluster: Cluster, number: int) -> list[str]:
     fail_over(cluster, [PLAIN, EXPORTED])
     at_risk = only_on_own_leg(cluster, list(writers.values()))
     reconnect(cluster)
-    await_release(cluster, PLAIN)
-    await_withheld(cluster, EXPORTED, f"NFS server, which exports /mnt/{EXPORTED}/shared")
-    released = [each for (volume, _), each in writers.items() if volume == PLAIN]
-    eventually("they are killed", lambda: not any(map(Counter.is_running, released)), LIMIT_S)
+    await_release(cluster, PLAIN, EXPORTED)
+    local = [each for each in writers.values() if each.guest is cluster[HEAD]]
+    eventually("they are killed", lambda: not any(map(Counter.is_running, local)), LIMIT_S)
     cluster.healthy(EXPORTED, limit_s=LIMIT_S)  # with the old head's leg
-
-    # Without the export, its request is still in progress.
-    cluster[HEAD].run("exportfs -ua", LIMIT_S)
-    await_withheld(cluster, EXPORTED, "NFS server, which has requests in progress")
     acknowledged = {key: each.acknowledged() for key, each in writers.items()}
     if number == 1:
-        cluster[HEAD].shutdown(SHUTDOWN_S)
+        cluster[HEAD].shutdown(LIMIT_S)
     else:
         cluster[HEAD].kill()
     client = writers[EXPORTED, "nfs"]
@@ -123,4 +114,4 @@ def test_no_writer_is_told_of_a_write_that_the_new_head_lacks(
             for volume in (PLAIN, EXPORTED):
                 cluster.healthy(volume, limit_s=LIMIT_S)
         cluster.await_no_problems(LIMIT_S)
-    assert any(name.startswith(PLAIN) for name in at_risk), "no round has tested a release"
+    assert at_risk, "no round has tested a release"

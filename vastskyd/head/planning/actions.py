@@ -18,11 +18,11 @@ from vastskyd.model.device_names import (
     VolumeDeviceName,
     array_uuid,
 )
-from vastskyd.model.errors import BusyError, DeviceError, NotFoundError
+from vastskyd.model.errors import BusyError, DeviceError, NotFoundError, VastskyError
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
 from vastskyd.model.ranges import Range
 from vastskyd.model.state.desired_state import Endpoint
-from vastskyd.ports.devicemapper import AtRisk, LinearTarget, MirrorTable
+from vastskyd.ports.devicemapper import LinearTarget, MirrorTable
 from vastskyd.ports.host import Kernel
 
 log = logging.getLogger(__name__)
@@ -538,22 +538,32 @@ class DisconnectInitiators(DeviceAction, frozen=True):
             raise DeviceError(error.message, hint=error.hint) from error
 
 
-class EndWriters(DeviceAction, frozen=True):
-    """Kills the programs that write to a volume whose queued I/O is about to fail. md may then
-    acknowledge a write that only one leg has, and no user may rely on that.
+class CloseGates(DeviceAction, frozen=True):
+    """Fails all later flushes of a volume whose queued I/O is about to fail. md may then
+    acknowledge a write that only one leg has, and no user may take that for durable."""
 
-    Until it has succeeded, the I/O must stay queued. `local` are the legs on this host's disks,
-    whose extents it has to fence and export for the next head meanwhile.
+    devices: tuple[str, ...]
+
+    async def run(self, kernel: Kernel) -> None:
+        await kernel.dm.close_gates(self.devices)
+
+
+class EndWriters(DeviceAction, frozen=True):
+    """Kills the programs that write to a volume whose queued I/O is about to fail, as far as they
+    are found. `local` are the legs on this host's disks, whose extents it has to fence and export
+    for the next head meanwhile.
     """
 
     dm_name: str
-    at_risk: AtRisk = AtRisk.NOTHING
     local: tuple[LegName, ...] = ()
 
     async def run(self, kernel: Kernel) -> None:
         try:
-            killed = await kernel.dm.end_writers(self.dm_name, self.at_risk)
+            killed = await kernel.dm.end_writers(self.dm_name)
         except NotFoundError:
+            return
+        except VastskyError as error:
+            log.warning("%s; the remaining writers get I/O errors", error.message)
             return
         if killed:
             log.error("%s is removed while in use: killed %s", self.dm_name, ", ".join(killed))

@@ -470,6 +470,7 @@ def _map(draft: Draft, parts: tuple[LinearTarget, ...]) -> None:
     elif seen.below and (
         set(seen.below) != {kernel_name(part.device) for part in parts}
         or 0 < seen.size_bytes < sum(part.length_bytes for part in parts)
+        or seen.lacks_gate
     ):
         draft.actions.append(MoveVolume(name, dm_name, parts))
         if spec.id in observed.volumes:  # the new legs may be the first that need flushes

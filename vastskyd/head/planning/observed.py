@@ -50,7 +50,7 @@ class ObservedVolume(msgspec.Struct, frozen=True):
 
     `broken_off`: it was abandoned while in use, so all of its I/O fails. `named`: its link in
     /dev/vastsky exists. `below` holds the kernel names of its underlying devices. `suspended`: its
-    writes wait. `misses_flushes` is as in DmDevice.
+    writes wait. `misses_flushes` and `lacks_gate` are as in DmDevice.
     """
 
     dm_name: str
@@ -65,6 +65,7 @@ class ObservedVolume(msgspec.Struct, frozen=True):
     suspended: bool = False
     for_guest: bool = False
     misses_flushes: bool = False
+    lacks_gate: bool = False
 
     @property
     def is_base(self) -> bool:

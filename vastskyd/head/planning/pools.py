@@ -110,7 +110,7 @@ def plan_pool(draft: Draft, pool: PoolSpec, table: PoolTable) -> bool:
         draft.wait("its pool is committing its metadata")
     elif seen.status.condition is PoolCondition.DAMAGED:
         draft.wait("its thin metadata is damaged")
-    elif not _has_table(seen.status, table):
+    elif seen.status.lacks_gate or not _has_table(seen.status, table):
         draft.actions += [*_free_space(draft, pool, seen), MakePool(name, table, new=False)]
     elif pool.mapped:
         _plan_devices(draft, pool, seen)

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 
 from vastskyd.head.planning.actions import (
+    CloseGates,
     DeviceAction,
     Disconnect,
     DisconnectInitiators,
@@ -35,7 +36,6 @@ from vastskyd.head.planning.parity_actions import FailParityIo
 from vastskyd.head.planning.use_actions import FailBase, FailLink, ReleaseBase
 from vastskyd.model.ids import ExtentId, VolumeId
 from vastskyd.model.state.desired_state import HeadDesiredState
-from vastskyd.ports.devicemapper import AtRisk
 from vastskyd.ports.md import MdArray, MemberState
 
 
@@ -118,13 +118,15 @@ def _fail_io(volume: VolumeId, observed: ObservedDevices) -> list[DeviceAction]:
         released.append(DisconnectInitiators(volume))
     # No leg fails until all are held. md would continue with the others and acknowledge writes of
     # an attachment that has ended, and it would record the failure on them. Writes that one leg has
-    # already completed are acknowledged when the others fail, so their users are ended before that.
+    # already completed are acknowledged when the others fail, so flushes must fail before that.
     used = sorted((leg for leg in legs if leg.queues_io or leg.paths), key=_fails_io)
     released += [HoldLegIo(leg.name) for leg in used if leg.paths]
     local = tuple(leg.name for leg in used if leg.queues_io and observed.is_local(leg))
     tops = (*(() if seen is None else (seen.dm_name,)), *observed.clone_sources.get(volume, ()))
-    at_risk = _at_risk(volume, observed) if used else AtRisk.NOTHING
-    released += [EndWriters(name, at_risk, local) for name in tops]
+    released += [EndWriters(name, local) for name in tops]
+    gated = [array.device for (of, _), array in sorted(observed.arrays.items()) if of == volume]
+    gated += [copy.status.device for copy in copies]
+    released += [CloseGates(tuple(gated))] if used and gated else []
     released += [FailLegIo(leg.name) for leg in used]
     released += [
         FailParityIo(array.device)
@@ -142,15 +144,6 @@ def _fails_io(leg: ObservedLeg) -> bool:
     return not leg.queues_io
 
 
-def _at_risk(volume: VolumeId, observed: ObservedDevices) -> AtRisk:
-    """A thin pool keeps new mappings in memory until a flush. The mirror and linear layouts report
-    the failure of any leg."""
-    if volume in observed.pools or _relies_on_flush(volume, observed):
-        return AtRisk.FLUSHES
-    has_arrays = any(owner == volume for owner, _ in observed.arrays)
-    return AtRisk.WRITES if has_arrays else AtRisk.NOTHING
-
-
 def _rebuilding_arrays(volume: VolumeId, observed: ObservedDevices) -> list[MdArray]:
     """Returns the arrays in which md would take a failing source for bad sectors, and record them
     on the other legs (drivers/md/raid1.c, fix_sync_read_error)."""
@@ -160,20 +153,6 @@ def _rebuilding_arrays(volume: VolumeId, observed: ObservedDevices) -> list[MdAr
         for (owner, _), array in observed.arrays.items()
         if owner == volume and array.level == 1 and not targets.isdisjoint(array.members.values())
     ]
-
-
-def _relies_on_flush(volume: VolumeId, observed: ObservedDevices) -> bool:
-    """Returns whether an array may have acknowledged writes that are only in disk caches: it is
-    write-back, or has no leg on another host. A leg that has lost all its paths does not tell."""
-
-    def may_be_cached(leg: ObservedLeg) -> bool:
-        return observed.is_cached(leg) or (leg.queues_io and not observed.paths_of(leg))
-
-    return any(
-        any(map(may_be_cached, legs)) or all(map(observed.is_local, legs))
-        for (owner, _), array in observed.arrays.items()
-        if owner == volume and (legs := observed.members(array))
-    )
 
 
 def _stalled_arrays(

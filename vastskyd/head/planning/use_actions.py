@@ -2,7 +2,7 @@
 
 from vastskyd.head.planning.actions import DeviceAction, EndWriters
 from vastskyd.model.device_names import LinkName, UseName
-from vastskyd.ports.devicemapper import AtRisk, LinearTarget
+from vastskyd.ports.devicemapper import LinearTarget
 from vastskyd.ports.host import Kernel
 
 
@@ -97,7 +97,7 @@ class ReloadUse(DeviceAction, frozen=True):
 
 
 class FailBase(DeviceAction, frozen=True):
-    """Frees the devices below a base by giving it an error table.
+    """Frees the devices below a base by giving it a table that fails.
 
     The head's own link keeps it as a failed path until there is another. A link without any path
     would do as well, but before Linux 6.11 it ignores flushes (dm_table_supports_flush in
@@ -122,7 +122,7 @@ class ReleaseBase(FailBase, frozen=True):
     async def run(self, kernel: Kernel) -> None:
         await kernel.dm.hold_leg(self.link)
         if not await kernel.dm.flush(self.dm_name):
-            await EndWriters(self.dm_name, AtRisk.FLUSHES).run(kernel)
+            await EndWriters(self.dm_name).run(kernel)
             await FailLink(self.link).run(kernel)
         await super().run(kernel)
         await SuspendLink(self.link).run(kernel)

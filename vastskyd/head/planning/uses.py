@@ -40,7 +40,6 @@ from vastskyd.model.device_names import PathName, volume_dm_name
 from vastskyd.model.state.desired_state import VolumeSpec
 from vastskyd.model.state.use_state import UseCondition, UseSpec, UseStatus
 from vastskyd.ports.crypt import CryptTable
-from vastskyd.ports.devicemapper import AtRisk
 from vastskyd.ports.transport import LegPath
 
 _Path = LegPath | ObservedVolume
@@ -140,9 +139,7 @@ def plan_removal(
         return (UnmapVolume(top.dm_name, force=False),)
     if top is not None:
         failed = () if link is None else (FailLink(seen.name.link()),)
-        # Other hosts' writes are flushed one by one, but not those of the volume's own head.
-        is_own = link is not None and link.path and not any(link.uses(p.device) for p in seen.paths)
-        killed = EndWriters(top.dm_name, AtRisk.FLUSHES if is_own else AtRisk.NOTHING)
+        killed = EndWriters(top.dm_name)
         return (killed, *_disconnect(seen, cut), *failed, UnmapVolume(top.dm_name, force=True))
     return (*_disconnect(seen, cut), *(() if link is None else (RemoveLink(seen.name.link()),)))
 

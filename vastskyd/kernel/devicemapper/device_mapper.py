@@ -8,7 +8,7 @@ import contextlib
 import errno
 import os
 from collections.abc import Callable, Collection
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from functools import partial
 from pathlib import Path
 
@@ -20,6 +20,7 @@ from vastskyd.kernel.devicemapper import (
     adapters,
     alignment,
     copies,
+    gates,
     ioctl,
     legs,
     links,
@@ -32,10 +33,13 @@ from vastskyd.kernel.devicemapper.ioctl import Command, Flag
 from vastskyd.model.device_names import (
     ADAPTER_NAME_PREFIX,
     FILTER_UUID_PREFIX,
+    GATE_NAME_PREFIX,
     UUID_PREFIX,
     AdapterName,
     BaseName,
     ChangeName,
+    CipherName,
+    GateName,
     LegName,
     LinkName,
     MaskName,
@@ -43,6 +47,7 @@ from vastskyd.model.device_names import (
     MultipathName,
     SplitName,
     UseName,
+    VolumeDeviceName,
     name_when_abandoned,
 )
 from vastskyd.model.errors import BusyError, ConflictError, DeviceError, NotFoundError, VastskyError
@@ -50,7 +55,6 @@ from vastskyd.model.ids import ExtentId
 from vastskyd.model.ranges import Range
 from vastskyd.model.units import SECTOR_BYTES
 from vastskyd.ports.devicemapper import (
-    AtRisk,
     CopyStatus,
     DmDevice,
     LinearTarget,
@@ -203,9 +207,12 @@ class LinuxDeviceMapper:
     async def flush(self, name: str) -> bool:
         return await self.change(name, "flush", partial(_flush, name))
 
-    async def end_writers(self, name: str, at_risk: AtRisk = AtRisk.NOTHING) -> tuple[str, ...]:
+    async def close_gates(self, devices: tuple[str, ...]) -> None:
+        await self.ask("close gates", partial(_close_gates, devices))
+
+    async def end_writers(self, name: str) -> tuple[str, ...]:
         what = f"kill the writers of {name}"
-        act = partial(_translate_errors, what, partial(_end_writers, name, at_risk))
+        act = partial(_translate_errors, what, partial(_end_writers, name))
         async with self._search:
             return await self._calls.call(act, KILL_TIMEOUT_S, what, exclusive_key=f"users:{name}")
 
@@ -306,10 +313,16 @@ def _ensure_linear(
         table = alignment.with_filters(table)
     udev = ioctl.udev_flags(uuid) if public else ioctl.INTERNAL
     is_use = UseName.parse(uuid) is not None
-    device = active_table.ensure(name, uuid, table, udev, targets[0].device if is_use else "")
+    with gates.gated(table) if _is_volume(uuid) else nullcontext(table) as rows:
+        device = active_table.ensure(name, uuid, rows, udev, targets[0].device if is_use else "")
     if public and not is_use:  # a use leaves that to the head
         _refuse_discards(device)
     return device
+
+
+def _is_volume(uuid: str) -> bool:
+    """Returns whether the device is one that maps a volume's segments, unless it has a pool."""
+    return any(kind.parse(uuid) for kind in (VolumeDeviceName, CipherName, BaseName))
 
 
 def _refuse_discards(device: str) -> None:
@@ -324,9 +337,14 @@ def _refuse_discards(device: str) -> None:
 
 
 def _swap_for_error(name: str) -> None:
-    size_bytes = tables.size_bytes(active_table.read(name))
+    """Flushes succeed on an error table, so only the devices below a gate get one."""
+    uuid = ioctl.call(Command.DEV_STATUS, name).uuid
+    if BaseName.parse(uuid):
+        wrecks.fail(name)
+        return
+    table = tables.pathless if LinkName.parse(uuid) else tables.error
     with adapters.releasing(name):
-        active_table.swap(name, tables.error(size_bytes), ioctl.INTERNAL)
+        active_table.swap(name, table(tables.size_bytes(active_table.read(name))), ioctl.INTERNAL)
 
 
 def _flush(name: str) -> bool:
@@ -354,8 +372,14 @@ def _flush(name: str) -> bool:
     return True
 
 
-def _end_writers(name: str, at_risk: AtRisk) -> tuple[str, ...]:
-    return kill_writers.end_writers(f"dm-{ioctl.call(Command.DEV_STATUS, name).minor}", at_risk)
+def _close_gates(devices: tuple[str, ...]) -> None:
+    for device in devices:
+        gates.close(sysfs.attribute(sysfs.BLOCK / Path(device).name / "dev") or "")
+
+
+def _end_writers(name: str) -> tuple[str, ...]:
+    answer = ioctl.call(Command.DEV_STATUS, name)
+    return kill_writers.end_writers(f"dm-{answer.minor}") if answer.open_count else ()
 
 
 def _rename(name: str, new_name: str) -> str:
@@ -389,6 +413,8 @@ def _remove(name: str) -> None:
     alignment.remove_filter(name)
     answer = ioctl.call(Command.DEV_STATUS, name)
     if answer.open_count:
+        if ChangeName.parse(answer.uuid):
+            gates.remove(sysfs.device_number(f"/dev/dm-{answer.minor}"))
         adapters.discard_above(f"dm-{answer.minor}")
         answer = ioctl.call(Command.DEV_STATUS, name)
     quiet = answer.open_count == 0 and bool(answer.flags & Flag.ACTIVE_PRESENT)
@@ -417,7 +443,7 @@ def _listed(uuid_prefix: str) -> list[DmDevice | None]:
     found = ioctl.list_devices([uuid_prefix])
     parts = {(name, minor) for name, minor in found if name.startswith(ADAPTER_NAME_PREFIX)}
     adapters.collect(parts)
-    return [_device(*each) for each in found - parts]
+    return [_device(*each) for each in found - parts if not each[0].startswith(GATE_NAME_PREFIX)]
 
 
 def _by_uuid(uuid: str) -> list[DmDevice | None]:
@@ -446,19 +472,23 @@ def _device(name: str, minor: int, answer: ioctl.Answer | None = None) -> DmDevi
         open_count = 1
         uuid = sysfs.attribute(f"{sysfs.BLOCK}/dm-{minor}/dm/uuid") or ""
         suspended = sysfs.attribute(f"{sysfs.BLOCK}/dm-{minor}/dm/suspended") == "1"
-    is_hidden = uuid.startswith(FILTER_UUID_PREFIX) or AdapterName.parse(uuid)
+    is_hidden = (
+        uuid.startswith(FILTER_UUID_PREFIX) or AdapterName.parse(uuid) or GateName.parse(uuid)
+    )
     if is_hidden or not uuid.startswith(UUID_PREFIX):
         return None
     kernel_name = f"dm-{minor}"
     directory = f"{sysfs.BLOCK}/{kernel_name}"
     is_below_use = bool(BaseName.parse(uuid) or LinkName.parse(uuid))
+    slaves = alignment.slaves(kernel_name)
     return DmDevice(
         name=name,
         uuid=uuid,
         device=f"/dev/{kernel_name}",
         size_bytes=sysfs.size_bytes(directory),
         open_count=open_count,
-        slaves=wrecks.without_loops(adapters.hidden(alignment.slaves(kernel_name))),
+        slaves=wrecks.without_loops(adapters.hidden(gates.hidden(slaves))),
+        lacks_gate=_is_volume(uuid) and gates.lacks_gate(name, slaves),
         suspended=suspended,
         named=not links.has(name) or links.is_made(name, f"/dev/{kernel_name}"),
         misses_flushes=is_below_use and active_table.misses_flushes(kernel_name),

@@ -8,7 +8,7 @@ These functions run in the threads of the call worker.
 """
 
 from vastskyd.kernel import sysfs
-from vastskyd.kernel.devicemapper import active_table, adapters, ioctl, memory_loops, tables
+from vastskyd.kernel.devicemapper import active_table, adapters, ioctl, loops, tables
 from vastskyd.kernel.devicemapper.ioctl import Target
 from vastskyd.model.device_names import MASK_FILE, MaskName
 from vastskyd.model.ranges import Range, free_ranges, merged
@@ -22,7 +22,7 @@ def ensure(name: MaskName, path: str, ranges: tuple[Range, ...], size_bytes: int
         return active_table.ensure(name.dm_name(which), name.dm_uuid(which), rows, ioctl.INTERNAL)
 
     # No sector has a valid checksum. dm-zero will not do below it: it fails read-ahead with EIO.
-    with memory_loops.zeros(MASK_FILE, 2 * _ROW_MAX_BYTES) as loop:
+    with loops.zeros(MASK_FILE, 2 * _ROW_MAX_BYTES) as loop:
         checked = f"{loop} 0 4 D 1 internal_hash:crc32c"
         reads = part("reads", (Target(0, tables.sectors(_ROW_MAX_BYTES), "integrity", checked),))
     writes = part("writes", tables.error(_ROW_MAX_BYTES))

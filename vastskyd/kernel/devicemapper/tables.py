@@ -45,7 +45,7 @@ def linear(ranges: tuple[tuple[str, int, int], ...]) -> tuple[Target, ...]:
 
 
 def is_linear(table: tuple[Target, ...]) -> bool:
-    """Returns whether a volume's table maps its segments directly, or through alignment filters."""
+    """Returns whether a volume's table maps its segments, possibly through filters or gates."""
     return bool(table) and table[0].kind in ("linear", "delay")
 
 
@@ -89,6 +89,26 @@ def through(array: str, row: Target, *, with_flushes: bool = False) -> Target:
     if with_flushes:
         return replace(row, parameters=place)
     return replace(row, kind="delay", parameters=f"{place} 0 {place} 0 {row.parameters} 0")
+
+
+def gated(row: Target, writes: str, flushes: str) -> Target:
+    """Returns a row that reads like `row`, which is linear or from `through`. It sends writes and
+    flushes to other devices, which have the contents of its `flush_device`."""
+    words = row.parameters.split()
+    offset = words[-2] if row.kind == "delay" else words[1]
+    parameters = f"{words[0]} {words[1]} 0 {writes} {offset} 0 {flushes} {offset} 0"
+    return replace(row, kind="delay", parameters=parameters)
+
+
+def flush_device(row: Target) -> str:
+    """Returns the device that gets the flushes of a linear or dm-delay row; otherwise nothing."""
+    words = row.parameters.split()
+    return {"linear": words[:1], "delay": words[-3:-2]}.get(row.kind, [""])[0]
+
+
+def pathless(size_bytes: int) -> tuple[Target, ...]:
+    """Returns a multipath table that fails all I/O. From Linux 6.11, that includes flushes."""
+    return (Target(0, sectors(size_bytes), _MULTIPATH, "2 queue_mode bio 0 0 0"),)
 
 
 def parked(size_bytes: int) -> tuple[Target, ...]:

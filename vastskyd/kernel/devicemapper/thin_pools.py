@@ -21,6 +21,7 @@ from vastskyd.kernel.devicemapper import (
     active_table,
     alignment,
     freeze,
+    gates,
     ioctl,
     links,
     pool_changes,
@@ -28,6 +29,7 @@ from vastskyd.kernel.devicemapper import (
     pool_steps,
     pool_tables,
     tables,
+    wrecks,
 )
 from vastskyd.kernel.devicemapper.device_mapper import LinuxDeviceMapper
 from vastskyd.kernel.devicemapper.ioctl import Command, Flag
@@ -407,10 +409,12 @@ def _ensure_parts(name: PoolName, table: PoolTable, *, filters: bool) -> dict[st
         "space": alignment.with_filters(space) if filters else space,
         "map": tables.linear(_ranges(table.metadata)),
     }
-    return {
-        part: active_table.ensure(name.dm_name(part), name.dm_uuid(part), lines, ioctl.INTERNAL)
-        for part, lines in wanted.items()
-    }
+    devices = {}
+    for part, lines in wanted.items():
+        with gates.gated(lines) as rows:
+            dm_name, uuid = name.dm_name(part), name.dm_uuid(part)
+            devices[part] = active_table.ensure(dm_name, uuid, rows, ioctl.INTERNAL)
+    return devices
 
 
 def _ranges(targets: tuple[LinearTarget, ...]) -> tuple[tuple[str, int, int], ...]:
@@ -476,11 +480,9 @@ def _status(name: PoolName) -> PoolStatus:
     if not answer.flags & Flag.ACTIVE_PRESENT:
         raise NotFoundError(f"{name.dm_name()} has no table")
     _queue_without_space()  # another program may have changed it
-    below = frozenset(
-        slave
-        for part in sysfs.names(sysfs.BLOCK / f"dm-{answer.minor}" / "slaves")
-        for slave in alignment.slaves(part)
-    )
+    parts = sysfs.names(sysfs.BLOCK / f"dm-{answer.minor}" / "slaves")
+    slaves = map(alignment.slaves, parts)
+    below = frozenset(each for some in slaves for each in wrecks.without_loops(gates.hidden(some)))
     found = pool_steps.state(name)
     return PoolStatus(
         f"/dev/dm-{answer.minor}",
@@ -492,6 +494,7 @@ def _status(name: PoolName) -> PoolStatus:
         found.map_size_bytes,
         found.map_used_bytes,
         block_bytes=found.block_bytes,
+        lacks_gate=any(gates.lacks_gate(name.dm_name(part), tuple(below)) for part in _PARTS),
     )
 
 
@@ -530,10 +533,8 @@ def _fail(name: PoolName) -> None:
     fails the writes that wait for space (error_retry_list in drivers/md/dm-thin.c)."""
     active_table.own(name.dm_name(), name.dm_uuid())
     for part in _PARTS:
-        have = active_table.read(name.dm_name(part))
-        if any(target.kind != "error" for target in have):
-            size_bytes = tables.size_bytes(have)
-            active_table.swap(name.dm_name(part), tables.error(size_bytes), ioctl.INTERNAL)
+        if active_table.read(name.dm_name(part))[0].kind not in ("error", "flakey"):
+            wrecks.fail(name.dm_name(part))
     found = pool_steps.state(name)
     if found.condition is PoolCondition.DAMAGED:
         return

@@ -9,7 +9,7 @@ These functions run in the threads of the call worker.
 
 import logging
 
-from vastskyd.kernel.devicemapper import active_table, ioctl, memory_loops, tables
+from vastskyd.kernel.devicemapper import active_table, ioctl, loops, tables
 from vastskyd.kernel.devicemapper.ioctl import Target
 from vastskyd.model.device_names import WRECK_FILE
 from vastskyd.model.errors import VastskyError
@@ -21,7 +21,7 @@ def fail(name: str) -> None:
     """Uses an error table if the kernel lacks a module, because the devices below must be freed."""
     size_bytes = tables.size_bytes(active_table.read(name))
     try:
-        with memory_loops.zeros(WRECK_FILE, size_bytes) as loop:
+        with loops.zeros(WRECK_FILE, size_bytes) as loop:
             always_down = Target(0, tables.sectors(size_bytes), "flakey", f"{loop} 0 0 1")
             active_table.swap(name, (always_down,), ioctl.INTERNAL)
     except (OSError, VastskyError) as error:
@@ -35,4 +35,4 @@ def fail(name: str) -> None:
 
 
 def without_loops(slaves: tuple[str, ...]) -> tuple[str, ...]:
-    return tuple(name for name in slaves if not memory_loops.has_file(name, WRECK_FILE))
+    return tuple(name for name in slaves if not loops.has_file(name, WRECK_FILE))

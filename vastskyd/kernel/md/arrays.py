@@ -16,6 +16,7 @@ from pathlib import Path
 
 from vastskyd.kernel import device_users, direct_io, modules, subprocesses, sysfs
 from vastskyd.kernel.call_client import Calls
+from vastskyd.kernel.devicemapper import gates
 from vastskyd.kernel.md import (
     add_leg,
     array_calls,
@@ -524,7 +525,7 @@ class LinuxMd(Repairs):
         return device
 
     async def _stop(self, device: str) -> None:
-        await self._change(device, f"stop {device}", partial(array_calls.stop, device))
+        await self._change(device, f"stop {device}", partial(_stop, device))
 
     async def _until_free(self, act: Callable[[], Awaitable[None]], message: str) -> None:
         """Repeats the call for BUSY_TIMEOUT_S while the kernel reports that the device is busy.
@@ -538,6 +539,11 @@ class LinuxMd(Repairs):
                 if loop.time() > deadline_s:
                     raise BusyError(message) from error
             await asyncio.sleep(BUSY_RETRY_S)
+
+
+def _stop(device: str) -> None:
+    gates.remove(sysfs.device_number(device))
+    array_calls.stop(device)
 
 
 def _has_log(uuid: str) -> bool:

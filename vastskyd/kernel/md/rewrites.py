@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 
 from vastskyd.kernel import direct_io, sysfs
-from vastskyd.kernel.devicemapper import ioctl
+from vastskyd.kernel.devicemapper import gates, ioctl
 from vastskyd.kernel.devicemapper.ioctl import Command, Flag
 from vastskyd.kernel.direct_io import BLOCK_BYTES
 from vastskyd.kernel.md import attributes, bad_blocks
@@ -99,7 +99,9 @@ def _locked(array: str) -> Iterator[None]:
 
 
 def _users(array: str) -> tuple[str, ...]:
-    return sysfs.names(sysfs.BLOCK / array / "holders")
+    """Omits the array's gate, through which the requests of the others must still complete."""
+    holders = sysfs.names(sysfs.BLOCK / array / "holders")
+    return tuple(each for each in holders if not gates.is_part(each))
 
 
 def _dm(device: str, attribute: str) -> str:

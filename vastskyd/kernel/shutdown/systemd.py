@@ -8,7 +8,7 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
-from vastskyd.kernel import networks, subprocesses, sysfs
+from vastskyd.kernel import subprocesses, sysfs
 from vastskyd.kernel.call_client import Calls
 from vastskyd.kernel.shutdown import dismantling
 from vastskyd.model.errors import DeviceError
@@ -86,9 +86,6 @@ class SystemdShutdown:
 
     async def flush(self, device: str) -> None:
         await self._calls.call(partial(_flush, device), _SYNC_TIMEOUT_S, f"flush {device}")
-
-    async def stop_network(self) -> None:
-        await self._calls.call(networks.set_links_down, _ASK_TIMEOUT_S, "stop the network")
 
     async def restart_daemon(self) -> None:
         """Restart= does not apply once systemd has begun to stop the unit, so this queues a job.

@@ -10,34 +10,20 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from functools import partial
 from pathlib import Path, PurePath
-from typing import NamedTuple
 
 from vastskyd.kernel import device_users, sysfs
-from vastskyd.kernel.file_location import FileLocation, capacity, locate
+from vastskyd.kernel.devicemapper import loops
+from vastskyd.kernel.file_location import FileLocation, locate
 from vastskyd.kernel.ioctl import ioctl
 from vastskyd.kernel.mounts import Mount, Place, btrfs_number, leads_to, read_mounts
-from vastskyd.kernel.stacks.probes import is_waiting, probe
+from vastskyd.kernel.stacks.probes import probe
 
 PROC = Path("/proc")
 BLOCK = Path("/sys/class/block")
 INIT = 1
 
-_FILE_SYSTEMS = Path("/sys/fs")
-# These list their devices in sysfs, even if no process sees a mount.
-_REGISTRATIONS = ("ext4/{}", "xfs/{}", "f2fs/{}", "btrfs/*/devices/{}")
-# An ext4 has this entry during the journal's replay and final write, and none in sysfs.
-_JOURNALS = Path("/proc/fs/jbd2")
 # LOOP_GET_STATUS64, with lo_device and lo_rdevice of struct loop_info64 (uapi/linux/loop.h).
 _LOOP_STATUS, _LOOP_INFO = 0x4C05, struct.Struct("=Q8xQ208x")
-
-
-class FileSystem(NamedTuple):
-    """A file system on a device of the stack. It has no `place` if all its mounts are covered, or
-    were unmounted lazily."""
-
-    device: str
-    kind: str
-    place: Place | None
 
 
 class Stack:
@@ -49,38 +35,19 @@ class Stack:
     They do not write to it, but they prevent its unmount.
     """
 
-    def __init__(
-        self, names: Iterable[str], *, nested: bool = False, known: Iterable[Mount] = ()
-    ) -> None:
+    def __init__(self, names: Iterable[str], *, nested: bool = False) -> None:
         self.devices: list[str] = []
         self.mounts: dict[int, list[Mount]] = {}
         self.mount_ids: set[int] = set()
-        self.file_systems: list[FileSystem] = []
-        self.backed_loops: dict[str, FileLocation] = {}
         self.tables = _mount_tables()
-        self.numbers = {each.number for each in known if not _is_reused(each, self.tables)}
+        self.numbers: set[str] = set()
         self._nested = nested
         layers = _layered_mounts(self.tables)
-        self._overlays = [places[0].mount for places in layers.values()]
         self._layers = {number: _upper_directory(places) for number, places in layers.items()}
         self._backing_files = dict(_backing_files())
-        unlocated = (name for name in _attached_loops() if name not in self._backing_files)
-        self.silent_loops = list(filter(is_waiting, unlocated))
-        """The loop devices whose files are unknown, because their file systems do not answer."""
         self._add(list(names))
         while self._extend():
             pass
-        self.unresolved = {n for n, upper in self._layers.items() if not upper} - self.numbers
-        """The numbers of the overlays whose upper directories cannot be found."""
-        self._media = {name: _medium(name) for name in self.backed_loops}
-
-    def refreshed(self) -> "Stack":
-        """Returns the stack with its current mounts. It keeps all overlays, and all loop devices
-        that are still attached, because a file system that is shut down can hide them."""
-        attached = (name for name in self.backed_loops if (BLOCK / name / "loop").exists())
-        loops = (name for name in attached if _medium(name) == self._media[name])
-        overlays = (each for each in self._overlays if each.number in self.numbers)
-        return Stack((self.devices[0], *loops), nested=self._nested, known=overlays)
 
     def _extend(self) -> bool:
         """Adds the next layer. Returns whether there was one."""
@@ -94,34 +61,20 @@ class Stack:
     def _add(self, names: list[str]) -> None:
         self.devices += names
         for name in names:
-            numbers = {number_of(name), btrfs_number(name)} - {""}
-            self.numbers |= numbers
-            if found := self._file_system(name, numbers):
-                self.file_systems.append(found)
+            self.numbers |= {number_of(name), btrfs_number(name)} - {""}
         select = on_or_below if self._nested else _of_file_systems
         self.mounts = {pid: select(table, self.numbers) for pid, table in self.tables.items()}
         self.mount_ids = {mount.id for mounts in self.mounts.values() for mount in mounts}
-
-    def _file_system(self, name: str, numbers: set[str]) -> FileSystem | None:
-        places = [
-            Place(pid, mount)
-            for pid, table in self.tables.items()
-            for mount in _of_file_systems(table, numbers)
-        ]
-        if places:
-            return FileSystem(name, places[0].mount.kind, next(filter(leads_to, places), None))
-        return FileSystem(name, kind, None) if (kind := registered_kind(name)) else None
 
     def _loops(self) -> Iterator[str]:
         for name, backing in self._backing_files.items():
             # A file on a Btrfs or an overlay can have a number that no mount table shows.
             if name not in self.devices and (self.has(backing) or self._has_path(name, backing)):
-                self.backed_loops[name] = backing
                 yield name
 
     def _has_path(self, loop: str, backing: FileLocation) -> bool:
         path = _backing_path(loop)
-        # A file in memory, as below a mask or a wreck, looks like a deleted one in the root.
+        # A file in memory looks like a deleted one in the root.
         if not backing.file_system.startswith("0:") or path.startswith("/memfd:"):
             return False
         pids = [pid for pid, mounts in self.mounts.items() if mounts]
@@ -138,20 +91,6 @@ class Stack:
             return file.device in self.numbers
         return file.mount_id in self.mount_ids or file.file_system in self.numbers
 
-    def may_have(self, path: str, pid: int = INIT) -> bool:
-        """Like `has`, for a file that the kernel has opened by this path. A path that no longer
-        exists may have led to any file system."""
-        found = resolve(path, pid)
-        return self.has(found) if found else bool(self.file_systems)
-
-    def may_be_below(self, path: Path | str) -> bool:
-        """Returns whether the stack may store the overlay that contains this file. An overlay
-        reports the capacity of its upper directory (ovl_statfs in fs/overlayfs/super.c)."""
-        if not self.file_systems or (size := _capacity(path)) == 0:
-            return False
-        sizes = (each.place and _capacity(each.place.path) for each in self.file_systems)
-        return size is None or any(each in (size, None) for each in sizes)
-
     def has_root(self) -> bool:
         """Returns whether the host itself runs from the stack, which then cannot be dismantled."""
         return any(mount.point == "/" for mount in self.mounts.get(INIT, ()))
@@ -159,14 +98,6 @@ class Stack:
 
 def process_ids() -> list[int]:
     return sorted(int(name) for name in sysfs.names(PROC) if name.isdigit())
-
-
-def registered_kind(name: str) -> str:
-    """Returns the kind of the file system that has the device open, if the kernel shows that."""
-    for pattern in _REGISTRATIONS:
-        if any(_FILE_SYSTEMS.glob(pattern.format(name))):
-            return pattern.partition("/")[0]
-    return "ext4" if (_JOURNALS / f"{name}-8").exists() else ""
 
 
 def number_of(name: str) -> str:
@@ -195,10 +126,6 @@ def on_or_below(table: list[Mount], numbers: set[str]) -> list[Mount]:
     return list(found.values())
 
 
-def _capacity(path: Path | str) -> int | None:
-    return probe(f"statfs {path}", partial(capacity, path))
-
-
 def _of_file_systems(table: list[Mount], numbers: set[str]) -> list[Mount]:
     return [mount for mount in table if mount.number in numbers]
 
@@ -224,12 +151,6 @@ def _layered_mounts(tables: dict[int, list[Mount]]) -> dict[str, list[Place]]:
             if mount.written_directory and mount.number not in roots:
                 found.setdefault(mount.number, []).append(Place(pid, mount))
     return found
-
-
-def _is_reused(overlay: Mount, tables: dict[int, list[Mount]]) -> bool:
-    """Returns whether another file system has got the number, as it can right after an unmount."""
-    same = (each for table in tables.values() for each in table if each.number == overlay.number)
-    return any(each.written_directory != overlay.written_directory for each in same)
 
 
 def _upper_directory(places: list[Place]) -> FileLocation | None:
@@ -265,7 +186,9 @@ def _changed_ns(path: str) -> int | None:
 
 
 def _attached_loops() -> list[str]:
-    return sorted(each.parent.parent.name for each in BLOCK.glob("loop*/loop/backing_file"))
+    """Omits vastskyd's own, of which each array has one."""
+    names = (each.parent.parent.name for each in BLOCK.glob("loop*/loop/backing_file"))
+    return sorted(name for name in names if not loops.is_internal(name))
 
 
 def _backing_files() -> Iterator[tuple[str, FileLocation]]:
@@ -274,11 +197,6 @@ def _backing_files() -> Iterator[tuple[str, FileLocation]]:
     for name in _attached_loops():
         if found := probe(name, partial(_ask_loop, name)) or resolve(_backing_path(name)):
             yield name, found
-
-
-def _medium(loop: str) -> str | None:
-    """Returns a number that changes whenever the loop device gets another file."""
-    return sysfs.attribute(BLOCK / loop / "diskseq")
 
 
 def _backing_path(loop: str) -> str:

@@ -30,7 +30,6 @@ from vastskyd.manager.rules.attachment.head_choice import next_standby
 from vastskyd.manager.rules.attachment.uses import end_attach_jobs
 from vastskyd.manager.rules.legs.scrub import begin_scrub
 from vastskyd.manager.rules.pools.thin_pools import new_pool
-from vastskyd.manager.rules.readiness import withheld_hint
 from vastskyd.manager.state.context import NotYetError, PlanningContext, disk_name, placement_policy
 from vastskyd.manager.state.groups.combinations import check_no_followers
 from vastskyd.manager.state.groups.heads import awaited_follower, led_followers
@@ -278,12 +277,6 @@ def check_attachable(context: PlanningContext, head: Node, volume: Volume) -> No
         raise ConflictError(f"node {head.id} does not have the head role", hint=HEAD_ROLE_HINT)
     if not context.node_status[head.id].online:
         raise UnreachableError(f"node {head.id} is unreachable", hint=unreachable_hint(head.id))
-    if users := context.node_status[head.id].withholds_from(volume):
-        raise BusyError(
-            f"{head.id} still blocks writes to volume {volume.name} from its last attachment there,"
-            f" so that they are not acknowledged to {users}",
-            hint=withheld_hint(head.id),
-        )
     check_heads(context, volume, [head.id])
     check_key(context, volume, head.id)
     check_initiators(context, volume, head.id)

@@ -40,7 +40,6 @@ from vastskyd.manager.rules.legs.bad_sectors import damage_notes
 from vastskyd.manager.rules.legs.hung_disks import hung_s
 from vastskyd.manager.rules.legs.migration import legs_on, outlook, volumes_without_space
 from vastskyd.manager.rules.legs.redundancy import rebuild_delay_s
-from vastskyd.manager.rules.readiness import withheld_hint
 from vastskyd.manager.state import alignment
 from vastskyd.manager.state.absences import (
     has_rebooted,
@@ -410,14 +409,6 @@ def _of_report(
     problem = partial(_node_problem, context, node)
     for each in report.problems:
         yield problem(ProblemKind.NODE_FAILS, f": {each}")
-    for withheld in report.head.withheld:
-        volume = context.records.volumes.get(withheld.volume)
-        name = volume.name if volume else withheld.volume
-        message = (
-            f" keeps its last writes to volume {name} blocked, so that they are not acknowledged to"
-            f" {withheld.users}"
-        )
-        yield problem(ProblemKind.WRITES_WITHHELD, message, withheld_hint(node.id))
     candidates = report.storage.candidates
     if any(was_missed(context, node.id, each) for each in candidates):
         message = " has disks of this cluster that the manager does not know"

@@ -54,7 +54,6 @@ def obstacles(context: PlanningContext, volume: Volume, head: NodeId) -> tuple[H
         _of_link,
         _of_capabilities,
         _of_ports,
-        _of_withheld,
     )
     return tuple(each for check in checks for each in check(context, volume, head))
 
@@ -197,16 +196,6 @@ def _of_capabilities(
         yield HeadObstacle(message, f"on {head}: {TRANSPORT_HINTS[transport]}")
     if not status.has_key_of(volume):
         yield HeadObstacle(f"{head} lacks key {volume.key_id}", load_hint(head), has_own_kind=True)
-
-
-def _of_withheld(context: PlanningContext, volume: Volume, head: NodeId) -> Iterator[HeadObstacle]:
-    if context.node_status[head].withholds_from(volume):
-        message = f"{head} still has blocked writes of an earlier attachment"
-        yield HeadObstacle(message, withheld_hint(head), has_own_kind=True)
-
-
-def withheld_hint(head: NodeId) -> str:
-    return f"on {head}, stop that user; if it hangs, reboot {head}"
 
 
 def _of_ports(context: PlanningContext, volume: Volume, head: NodeId) -> Iterator[HeadObstacle]:

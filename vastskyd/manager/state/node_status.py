@@ -160,19 +160,11 @@ class NodeStatus(msgspec.Struct, frozen=True):
             return False
         if not self.has_key_of(volume) or self.lacks_for(volume, Role.HEAD):
             return False
-        if self.withholds_from(volume):
-            return False
         if serving is not None and (self.missing_packages(serving) or self.unlisted_units(serving)):
             return False
         if serving is not None and self.unlisted_path(serving):
             return False
         return self.can_use(volume, cluster) and not self.lacks_network(serving)
-
-    def withholds_from(self, volume: Volume) -> str:
-        """Returns the users for which the head still blocks the writes of an earlier attachment.
-        It cannot attach the volume again before they have gone."""
-        withheld = self.report.head.withheld if self.report and self.fresh else ()
-        return next((each.users for each in withheld if each.volume == volume.id), "")
 
     @property
     def networks(self) -> tuple[str, ...]:

@@ -37,7 +37,6 @@ class Remedy(StrEnum):
     COPIES = "Cloned hosts and disks"
     CERTIFICATES = "Clocks and certificates"
     RECOVERY = "After a recovery"
-    FENCED = "Blocked writes on a fenced head"
     DAEMON = "Daemon problems"
 
 
@@ -689,13 +688,6 @@ class ProblemKind(StrEnum):
         Remedy.RECOVERY,
         "A volume was being restored when the manager's database was lost.",
         phrases=("the restore of volume … was interrupted",),
-    )
-    WRITES_WITHHELD = Row(
-        "writes-withheld",
-        Severity.WARNING,
-        Remedy.FENCED,
-        "A head has lost a volume, but a user that cannot be killed still waits for its writes.",
-        phrases=("keeps its last writes to volume … blocked",),
     )
     NODE_FAILS = Row(
         "node-fails",

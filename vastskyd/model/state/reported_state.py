@@ -351,14 +351,6 @@ class VolumeStatus(SparseRecord):
         return any(each.has_gaps or any(leg.damaged for leg in each.legs) for each in self.segments)
 
 
-class WithheldWrites(SparseRecord):
-    """A volume that the head has lost, but whose queued writes it must not release."""
-
-    volume: VolumeId
-    users: str
-    """Those that would see the writes succeed, and cannot be killed."""
-
-
 class HeadReportedState(SparseRecord):
     volumes: tuple[VolumeStatus, ...] = ()
     missing_packages: tuple[tuple[str, str], ...] = ()
@@ -372,7 +364,6 @@ class HeadReportedState(SparseRecord):
     uses: tuple[UseStatus, ...] = ()
     kernel_lacks: tuple[str, ...] = ()
     """What its kernel was found to lack, such as ALIGNMENT_CHECK."""
-    withheld: tuple[WithheldWrites, ...] = ()
     allowed_mount_points: tuple[str, ...] = ()
     """The setting `serve.mount_points`."""
 

@@ -193,7 +193,7 @@ class Departure:
         """Closes this host's volumes, and then serves other heads for as long as they need it."""
         self.begun.set()
         if self._head is not None:
-            closing = Closing(self._kernel, self._clock, self._head.withheld.volumes)
+            closing = Closing(self._kernel, self._clock)
             await closing.run()
             if closing.phase is ShutdownPhase.NONE and await self._is_cancelled():
                 return

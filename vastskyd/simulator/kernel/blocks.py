@@ -166,6 +166,7 @@ class Block:
         self.size_bytes = size_bytes
         self.users: list[str] = []
         self.io = IoTotals()
+        self.is_gate_closed = False
 
     @property
     def path(self) -> str:
@@ -235,6 +236,7 @@ class KernelState:
     """
 
     has_adapters = True  # in the legs that are set up from now on
+    has_gates = True  # in the tables that are loaded from now on
 
     def __init__(self, host: str, boot_id: str, rng: random.Random, contents: Contents) -> None:
         self.host = host
@@ -245,8 +247,6 @@ class KernelState:
         self.udev_is_stopped = False
         self.is_shutting_down = False  # systemd then starts no unit with default dependencies
         self.powers_off = False  # otherwise a shutdown ends in a reboot
-        self.has_links = True  # until the end of a shutdown
-        self.servers: set[str] = set()  # the users of devices that cannot be killed
         self.stopping_units = 0  # of other software
         self.cpu_count = 1
         self.has_raid456 = True

@@ -220,20 +220,16 @@ class FakeHost:
 
     def start_server(self, volume: str, name: str) -> None:
         """Opens the volume for a server in the kernel, which cannot be killed."""
-        self.kernel.servers.add(name)
         self._volume(volume).open(name)
 
-    def stop_server(self, volume: str, name: str) -> None:
-        self._volume(volume).close(name)
-
     async def serve_write(self, volume: str, grain: int, tag: int) -> None:
-        """Like `write`, for the remote client of such a server."""
-        kernel = self.kernel
-        task = kernel.spawn(self._volume(volume).submit(Bio(Op.WRITE, grain, tag)))
-        await asyncio.wait((task,))
-        if task.cancelled() or not kernel.has_links:
-            raise PowerLostError(self.name)
-        task.result()
+        """Writes and flushes a grain for the remote client of such a server."""
+        block = self._volume(volume)
+        for bio in (Bio(Op.WRITE, grain, tag), Bio(Op.FLUSH, 0)):
+            await asyncio.wait((task := self.kernel.spawn(block.submit(bio)),))
+            if task.cancelled():
+                raise PowerLostError(self.name)
+            task.result()
 
     def mount(self, volume: str, where: str = "/srv") -> None:
         """Keeps the volume in use until it is unmounted."""

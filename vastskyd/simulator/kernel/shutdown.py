@@ -52,10 +52,6 @@ class FakeShutdown:
             flushing = self._kernel.find(device).submit(Bio(Op.FLUSH, 0))
             await self._kernel.call(f"flush {device}", flushing, _FLUSH_TIMEOUT_S)
 
-    async def stop_network(self) -> None:
-        async with self._door.step("shutdown.stop_network"):
-            self._kernel.has_links = False
-
     async def restart_daemon(self) -> None:
         self._door.exit()
 

@@ -56,13 +56,13 @@ class DmBlock(Block):
         self.uevents = 0
         # For each program with a write in flight, the event that kills it.
         self.programs: dict[str, Callable[[], object]] = {}
-        self.writes_in_flight = 0
         self._table_changed = Signal()
         self._suspended = False
         self._on_paths = 0
         self._shown: DmDevice | None = None
         self._is_named = False
         self._has_cache = False
+        self._has_gates = True
 
     @property
     def named(self) -> bool:
@@ -90,6 +90,11 @@ class DmBlock(Block):
     def drops_flushes(self) -> bool:
         return not self._has_cache and any(block.has_cache() for block in self.below())
 
+    def lacks_gate(self) -> bool:
+        """Returns whether the previous release has mapped it to an array, and this one runs."""
+        is_on_array = any(block.name.startswith("md") for block in self.below())
+        return is_on_array and self.kernel.has_gates and not self._has_gates
+
     def _misses_flushes(self) -> bool:
         return (
             self._has_cache
@@ -101,7 +106,8 @@ class DmBlock(Block):
         """Returns the device's description, which is cached because it is read constantly."""
         users, seen, misses = len(self.users), self._shown, self._misses_flushes()
         now = (users, self.dm_name, self.named, self._suspended, misses)
-        if seen is None or now != (
+        lacks_gate = not self._has_gates and self.lacks_gate()
+        if seen is None or seen.lacks_gate != lacks_gate or now != (
             seen.open_count, seen.name, seen.named, seen.suspended, seen.misses_flushes
         ):  # fmt: skip
             seen = self._shown = DmDevice(
@@ -114,6 +120,7 @@ class DmBlock(Block):
                 suspended=self._suspended,
                 named=self.named,
                 misses_flushes=misses,
+                lacks_gate=lacks_gate,
             )
         return seen
 
@@ -134,7 +141,7 @@ class DmBlock(Block):
         self._suspended = False
         self.table = table
         self.size_bytes = size_bytes
-        self._shown = None
+        self._shown, self._has_gates = None, self.kernel.has_gates
         is_adapted = isinstance(table, MultipathTable) and table.adapter is not None
         has_own = is_adapted or isinstance(table, ThinTable)
         self._has_cache = has_own or any(block.has_cache() for block in self.below())
@@ -194,11 +201,9 @@ class DmBlock(Block):
 
     async def submit(self, bio: Bio) -> object:
         self.io.begin(began_s := self.kernel.loop.time())
-        self.writes_in_flight += bio.op not in _READS
         try:
             return await self._submit(bio)
         finally:
-            self.writes_in_flight -= bio.op not in _READS
             self.io.end(bio.op, began_s, self.kernel.loop.time())
 
     async def _submit(self, bio: Bio) -> object:
@@ -272,6 +277,8 @@ class DmBlock(Block):
     async def _linear(self, table: LinearTable, bio: Bio) -> object:
         if bio.op is Op.FLUSH:
             for block in self.below():
+                if block.is_gate_closed and self._has_gates:
+                    raise IoError(f"{self.dm_name}: the gate of {block.name} is closed")
                 await block.submit(bio)
             return None
         start = 0

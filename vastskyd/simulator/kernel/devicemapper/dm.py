@@ -20,14 +20,12 @@ from vastskyd.model.errors import (
     ConflictError,
     DeviceError,
     NotFoundError,
-    UnstoppableError,
 )
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.ranges import Range
 from vastskyd.model.units import align_up
 from vastskyd.ports.devicemapper import (
     SEARCH_TIMEOUT_S,
-    AtRisk,
     DmDevice,
     LinearTarget,
     MultipathStatus,
@@ -135,9 +133,9 @@ class FakeDm:
 
     @staticmethod
     def _needs_reload(block: DmBlock) -> bool:
-        """Returns whether a use's device or link is reloaded even with an unchanged table."""
+        """Returns whether a device is reloaded even with an unchanged table."""
         is_of_use = UseName.parse(block.uuid) or LinkName.parse(block.uuid)
-        return bool(is_of_use) and block.drops_flushes()
+        return block.lacks_gate() or (bool(is_of_use) and block.drops_flushes())
 
     def _present(self, name: str) -> DmBlock:
         block = self._named(name)
@@ -345,13 +343,15 @@ class FakeDm:
         if left := block.in_flight():
             await asyncio.wait(left)
 
-    async def end_writers(self, name: str, at_risk: AtRisk = AtRisk.NOTHING) -> tuple[str, ...]:
+    async def close_gates(self, devices: tuple[str, ...]) -> None:
+        async with self._door.step("dm.close_gates"):
+            for device in devices:
+                if block := self._kernel.blocks.get(device.rpartition("/")[2]):
+                    block.is_gate_closed = True
+
+    async def end_writers(self, name: str) -> tuple[str, ...]:
         async with self._door.step("dm.end_writers"):
             block = self._present(name)
-            if at_risk is AtRisk.FLUSHES or (at_risk is AtRisk.WRITES and block.writes_in_flight):
-                users = (user for each in self._with_holders(block) for user in each.users)
-                if servers := [user for user in users if user in self._kernel.servers]:
-                    raise UnstoppableError.of(name, servers)
             killed: list[str] = []
             for each in self._with_holders(block):
                 killed += each.programs

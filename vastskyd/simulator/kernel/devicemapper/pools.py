@@ -162,7 +162,7 @@ class FakeThinPools(FakeDm):
 
     def _status(self, name: PoolName) -> PoolStatus:
         pool, device = self._pool(name), self._present(name.dm_name())
-        mapped = (part for part in pool.blocks() if isinstance(part, DmBlock))
+        mapped = [part for part in pool.blocks() if isinstance(part, DmBlock)]
         below = frozenset(block.name for part in mapped for block in part.below())
         if pool.mode is Mode.FAIL:
             return PoolStatus(device.path, below, PoolCondition.DAMAGED)
@@ -177,6 +177,7 @@ class FakeThinPools(FakeDm):
             pool.metadata.used_bytes(),
             self._times.get(name, ()),
             block_bytes=pool.metadata.block_bytes,
+            lacks_gate=any(part.lacks_gate() for part in mapped),
         )
 
     async def usage(self, name: PoolName, volume: str) -> PoolUsage | None:
