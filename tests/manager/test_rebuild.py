@@ -356,3 +356,23 @@ def test_removed_copy_is_not_waited_for() -> None:
     (segment,) = rebuilt.records.volumes[VOLUME].segments
     assert [leg.extent for leg in segment.legs] == [extent_id(0)]
     assert rebuilt.records.extents[extent_id(1)].state is ExtentState.RELEASED
+
+
+@pytest.mark.parametrize("is_written", [True, False])
+def test_uncounted_segment_with_a_missing_extent_is_omitted_only_if_unwritten(
+    is_written: bool,
+) -> None:
+    """The only disk that has counted the segment is absent, and one of its legs is not created."""
+    world = World(2)
+    records = world.context.records
+    legs = (world.new_leg(LegState.IN_SYNC), world.new_leg(LegState.REBUILDING))
+    for leg in legs:
+        records.update(records.extents[leg.extent], segment=1)
+    second = replace(world.segment, index=1, legs=legs, initialised=is_written)
+    records.update(world.volume, segments=(world.segment, second), size_bytes=2 * DATA)
+    world.describe(0)
+    world.describe(2)
+    rebuilt = world.recover({1, 2, 3}).records
+    assert len(rebuilt.volumes[VOLUME].segments) == 1 + is_written
+    assert rebuilt.volumes[VOLUME].size_bytes == (1 + is_written) * DATA
+    assert (rebuilt.extents[extent_id(2)].state is ExtentState.READY) == is_written

@@ -5,8 +5,9 @@ import logging
 from functools import partial
 
 import pytest
+from msgspec.structs import replace
 
-from tests.sim.cluster import SimCluster
+from tests.sim.cluster import POLICY, SimCluster
 from tests.sim.fixtures.fault_plans import ScriptedFaults
 from tests.sim.fixtures.pools import TWO_STORES, attach_thin, spacious
 from tests.sim.fixtures.recovery import lose, recover
@@ -135,6 +136,34 @@ async def test_thin_clone_survives_the_loss_of_the_database(cluster: SimCluster)
     await recover(cluster)
     await cluster.until("it is copied", 600, lambda: not cluster.state_of("v").pool.clones)
     await at_the_end(cluster, v=HEAD, w=HEAD)
+
+
+def slow_copies() -> SimCluster:
+    policy = replace(POLICY, sync_rate_min_kib_s=64, sync_rate_max_kib_s=64)
+    return SimCluster(90, policy=policy, disk_bytes=512 * MIB)
+
+
+@pytest.mark.default_cases("False")
+@pytest.mark.parametrize("is_database_lost", [False, True])
+@simulated(slow_copies)
+async def test_pool_of_a_clone_grows_before_its_first_segment_is_copied(
+    cluster: SimCluster, is_database_lost: bool
+) -> None:
+    await write_source(cluster, 200 * MIB)
+    await cluster.checker.snapshots.clone("v", "w", OTHER)
+    before = cluster.state_of("w").segments
+    async with asyncio.timeout(30):
+        for number in range(10, 50):
+            assert await cluster.checker.write(OTHER, "w", number)
+    grown = cluster.state_of("w").segments
+    assert len(grown) > len(before)
+    assert grown[0].legs == before[0].legs
+    if is_database_lost:
+        await lose(cluster)
+        await recover(cluster)
+        assert len(cluster.state_of("w").segments) >= len(grown)
+    await cluster.until("it is copied", 900, lambda: not cluster.state_of("v").pool.clones)
+    await at_the_end(cluster, v=HEAD, w=OTHER)
 
 
 async def outgrow(cluster: SimCluster) -> Job:

@@ -164,4 +164,20 @@ MUTANTS = (
         ("if self.changes[leg.extent] <= _CHANGES_MAX:", "if False:"),
         f"{_SLOW}::test_a_slow_host_is_waited_for_after_a_long_outage",
     ),
+    mutant(
+        "recovery-omits-a-written-segment",
+        "a database rebuild wipes a segment that only a missing disk has counted",
+        "vastskyd/manager/rebuild/growth.py",
+        ("if _has_used_array(each)", "if False"),
+        "tests/manager/test_rebuild.py::"
+        "test_uncounted_segment_with_a_missing_extent_is_omitted_only_if_unwritten[True]",
+    ),
+    mutant(
+        "recovery-counts-only-copied-clones",
+        "a clone's pool cannot grow before its first segment is copied",
+        "vastskyd/manager/rules/legs/redundancy.py",
+        ("if first.change and is_uncopied else", "if False else"),
+        "tests/sim/test_thin_clones.py::"
+        "test_pool_of_a_clone_grows_before_its_first_segment_is_copied[False]",
+    ),
 )

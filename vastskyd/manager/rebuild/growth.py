@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from vastskyd.manager.rebuild.inventory_index import LocatedExtent
 from vastskyd.manager.state.cluster_state import Transaction
 from vastskyd.model.cluster.disks import ExtentState
+from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import Segment, Volume
 from vastskyd.model.protocol.host_inventory import StackInventory
 from vastskyd.model.state.quorum import recovery_set
@@ -18,9 +19,11 @@ def without_unfinished_growth(
     records: Transaction,
 ) -> tuple[Segment, ...]:
     """Omits the segments that the disks of segment 0 do not count, and releases their extents, if
-    one of these extents does not exist yet."""
+    one of these extents does not exist yet. It never omits a segment that may have been written."""
     counts = [f.record.segments for f in found if f.record.segment == 0]
     count = max(counts, default=len(segments))
+    # The disk that has counted an array may be missing, or have lost its extent since.
+    count = max([count, *(each.index + 1 for each in segments if _has_used_array(each))])
     more, new_indexes = segments[count:], range(count, len(segments))
     theirs = [(each, journals[each.parity.journal]) for each in more if each.parity]
     parts = (*more, *(journal for _, journal in theirs))
@@ -30,7 +33,8 @@ def without_unfinished_growth(
         is_unused = all(each.index not in new_indexes for each in stack.segments)
     else:
         # A segment without legs may also be on missing hosts. But none is written before an in-sync
-        # disk of segment 0 counts it (rules/legs/redundancy.py).
+        # disk of segment 0 counts it (rules/legs/redundancy.py). An uncopied clone's first leg is
+        # on no disk, and so is never found.
         has_first = {f.record.id for f in found}.issuperset(recovery_set(segments[0]))
         is_unused = has_first and not any(each.initialised and each.legs for each in more)
     has_gap = is_unused and not all(each.legs for each in more)
@@ -39,6 +43,11 @@ def without_unfinished_growth(
     for extent in sorted(records.extents.keys() & new):
         records.update(records.extents[extent], state=ExtentState.RELEASED)
     return segments[:count]
+
+
+def _has_used_array(segment: Segment) -> bool:
+    has_array = segment.layout is not None and LAYOUTS[segment.layout].has_array
+    return has_array and segment.initialised and bool(segment.legs)
 
 
 def has_more(volume: Volume, other: Volume) -> bool:
