@@ -65,6 +65,8 @@ def cannot_create_mount_point(has_marker: Callable[[str], bool]) -> bool:
 
 
 def needs_adapter(lacks_adapter: bool) -> bool:
-    """Its heads map paths without adapters. The devices above such a leg may also drop flushes,
-    which is the only use of `drops_flushes` and `misses_flushes`."""
+    """Its heads map paths without adapters. The devices above such a leg may also drop flushes, and
+    an automatic move or snapshot can need them before the volume is attached again. Only these need
+    `drops_flushes`, `misses_flushes`, `missing_flushes`, `ReloadLink`, `ReloadUse`, `Uses.amend`,
+    `Plan.without_steps` and the argument `reload` of `plan_volume_crypt` and `plan_crypt`."""
     return lacks_adapter
