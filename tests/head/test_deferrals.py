@@ -27,7 +27,7 @@ CLOSED = changed(
 def with_batch(deferrals: Deferrals, spec: VolumeSpec, observed: ObservedDevices) -> Mock:
     task = Mock(done=lambda: False)
     batch = Batch(task, 1, frozenset(), exposes=False, snapshots=frozenset())
-    deferrals.follow(spec, observed, Plan((), None), batch, {}, 0.0)
+    deferrals.follow(spec, observed, Plan((), None), batch, {}, {}, 0.0)
     return task
 
 
@@ -65,6 +65,22 @@ def test_a_batch_that_hangs_defers_its_volume_only_briefly(volumes: int, limit_s
         with_batch(deferrals, replace(ATTACHED, id=VolumeId(f"{number:024x}")), ObservedDevices())
     assert len(deferrals.volumes(limit_s - 0.01)) == volumes
     assert not deferrals.volumes(limit_s)
+
+
+@pytest.mark.parametrize(
+    ("observed", "legs", "is_deferred"),
+    [(ObservedDevices(), 16, True), (ObservedDevices(), 15, False), (IN_USE.observed(), 16, False)],
+)
+def test_an_unused_volume_waits_briefly_for_many_connections(
+    observed: ObservedDevices, legs: int, is_deferred: bool
+) -> None:
+    attempts = {ExtentId(f"{number:016x}"): Mock(done=lambda: False) for number in range(legs)}
+    deferrals = Deferrals()
+    deferrals.follow(ATTACHED, observed, Plan((), None), None, {}, attempts, 0.0)
+    assert deferrals.volumes(0.1) == [VOLUME] * is_deferred
+    assert set(map(deferrals.is_connecting, attempts)) == {is_deferred}
+    assert not deferrals.volumes(0.5)
+    assert not any(map(deferrals.is_connecting, attempts))
 
 
 def test_a_resync_is_polled_until_it_ends() -> None:

@@ -68,7 +68,7 @@ MUTANTS = (
         "deferred-in-use",
         "a head defers a volume whose programs may wait for a failed leg",
         _DEFERRALS,
-        (" and _is_unused(spec, observed):", ":"),
+        ("if not _is_unused(spec, observed):", "if False:"),
         _DEFERRED + "only_an_unused_volume_is_deferred",
     ),
     mutant(

@@ -186,7 +186,8 @@ class HeadRole:
 
     def _wake(self, key: str) -> None:
         """Requests a pass, after a change that neither the devices nor the desired state show."""
-        self._observer.changes.marked.add(key)
+        changes = self._observer.changes
+        (changes.restless if self._deferrals.is_connecting(key) else changes.marked).add(key)
         self._changed()
 
     async def _retry_bad_blocks(self, volume: VolumeId, index: int) -> None:
@@ -224,7 +225,7 @@ class HeadRole:
         """Returns the seconds until the next pass, unless `changed` is called earlier."""
         if self._is_leaving:
             return most_s
-        has_tasks = self._batches.running or self._background.tasks
+        has_tasks = self._batches.running or self._background.tasks or self._deferrals.connecting
         is_copying = self._copies or self._deferrals.polled
         if has_tasks or self._scrubber.busy or self._uses.busy or is_copying:
             most_s = min(most_s, _TICK_S)
@@ -380,8 +381,10 @@ class HeadRole:
         tasks, now_s = self._background.tasks, self._clock.monotonic_s()
         self._deferrals.follow_resyncs(observed, now_s)
         for spec in desired.volumes:
-            batch = running.get(spec.id)
-            self._deferrals.follow(spec, observed, plans[spec.id], batch, tasks, now_s)
+            plan, batch = plans[spec.id], running.get(spec.id)
+            attempts = self._connections.running(plan.actions)
+            self._deferrals.follow(spec, observed, plan, batch, tasks, attempts, now_s)
+        changes.restless.update(self._deferrals.connecting)
 
     async def _completed(
         self, spec: VolumeSpec, status: VolumeStatus, observed: ObservedDevices

@@ -41,10 +41,11 @@ class DeviceChanges:
         self.is_routine = False
         self.signalled: set[str] = set()
 
-    def relate(self, *keys: str) -> None:
+    def relate(self, first: str, *others: str) -> None:
         """Makes each pass cover all of these keys or none."""
-        for key in keys:
-            self._related[key].update(keys)
+        self._related[first].update(others)
+        for key in others:
+            self._related[key].add(first)
 
     def own(self, device: str, owner: str) -> None:
         self._related[device] = {owner}

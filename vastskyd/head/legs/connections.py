@@ -164,6 +164,11 @@ class Connections:
         attempt = self._attempts.get((action.extent, action.epoch))
         return attempt is not None and not attempt.task.done()
 
+    def running(self, actions: Iterable[Action]) -> dict[ExtentId, asyncio.Task[None]]:
+        """Returns the tasks of the running attempts among these actions."""
+        connects = (each for each in actions if isinstance(each, Connect) and self.is_running(each))
+        return {each.extent: self._attempts[each.extent, each.epoch].task for each in connects}
+
     def lost_caches(self, observed: ObservedDevices) -> frozenset[PathName]:
         """Returns those of the host's connections whose unflushed writes may be lost. After a
         restart, the next attempt to connect finds them again."""
