@@ -138,7 +138,7 @@ MUTANTS = (
         "a damaged digest passes for an overwrite",
         "vastskyd/kernel/md/block_lists.py",
         (" and _checksum(block, runs) == checksum", ""),
-        _LOGS + "a_damaged_or_foreign_list_shows_no_overwrite",
+        _LOGS + "a_damaged_or_foreign_list_shows_no_overwrite[1056796]",
     ),
     mutant(
         "sectors-trusted-without-marker",
