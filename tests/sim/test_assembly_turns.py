@@ -22,15 +22,15 @@ class SlowAssemblies:
 
 
 @pytest.mark.parametrize(
-    ("cpus", "volumes", "at_once"), long_except([(1, 5, 4), (2, 13, 8), (64, 37, 32)], (1, 5, 4))
+    ("cpus", "volumes", "at_once"), long_except([(1, 9, 8), (2, 25, 16), (64, 41, 32)], (1, 9, 8))
 )
-def test_four_volumes_per_cpu(cpus: int, volumes: int, at_once: int) -> None:
+def test_eight_volumes_per_cpu(cpus: int, volumes: int, at_once: int) -> None:
     async def body(writers: Writers) -> None:
         world = writers.cluster.world
         world.hosts["h2"].kernel.cpu_count = cpus
         plan = world.plan = SlowAssemblies()
         await writers.fail_over("h2")
-        assert (plan.first, plan.most) == (4, at_once)
+        assert (plan.first, plan.most) == (8, at_once)
         await writers.verify("h2")
 
     measure(body, ["two"] * volumes)

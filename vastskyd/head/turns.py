@@ -17,9 +17,10 @@ from vastskyd.model.state.reported_state import VolumeCondition, VolumeStatus
 from vastskyd.ports.host import Kernel
 from vastskyd.ports.tasks import cancel_all
 
-# An assembly mostly waits for RCU grace periods, which concurrent ones share. But it also causes
-# work for udev: with 32 on one CPU, the first volume took almost twice as long as with 4.
-_ASSEMBLED_PER_CPU = 4
+# An assembly mostly waits for RCU grace periods, which concurrent ones share; an own leg's adapter
+# adds four. But it also causes work for udev: with 32 on one CPU, the first volume took almost
+# twice as long as with 4.
+_ASSEMBLED_PER_CPU = 8
 _ASSEMBLED_MAX = 32
 # A batch that takes longer may be waiting for a hung disk, and no longer counts.
 _BATCH_S = 5.0
