@@ -80,11 +80,15 @@ async def test_acknowledged_write_survives_a_targets_power_loss(
         media.cache = WriteCache()
     await cluster.ask(requests.SetClusterTransport(transport=transport))
     await attached(cluster, 2, HEAD)
-    for name in ("s1", "s2"):
-        cluster.world.power_cut(name)
+    # A leg that restarts alone would get its recent writes from the other one.
+    for names in (("s1",), ("s2",), ("s1", "s2", "s3")):
+        for name in names:
+            cluster.world.power_cut(name)
         await asyncio.sleep(3)
-        cluster.power_on(name)
+        for name in names:
+            cluster.power_on(name)
         await cluster.until("it is whole", 120, cluster.redundant)
+        await cluster.checker.read_all(HEAD, "v")
     await at_the_end(cluster, HEAD)
 
 
