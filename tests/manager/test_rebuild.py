@@ -376,3 +376,21 @@ def test_uncounted_segment_with_a_missing_extent_is_omitted_only_if_unwritten(
     assert len(rebuilt.volumes[VOLUME].segments) == 1 + is_written
     assert rebuilt.volumes[VOLUME].size_bytes == (1 + is_written) * DATA
     assert (rebuilt.extents[extent_id(2)].state is ExtentState.READY) == is_written
+
+
+@pytest.mark.parametrize("counted", [1, 2])
+def test_segments_that_a_written_one_counts_are_kept(counted: int) -> None:
+    """Segment 1 is written, and segment 2 lacks an extent. They are of one growth, or of two."""
+    world = World(2)
+    records, segments = world.context.records, [world.segment]
+    for index, states in {1: [LegState.IN_SYNC], 2: [LegState.IN_SYNC] * 2}.items():
+        legs = tuple(map(world.new_leg, states))
+        for leg in legs:
+            records.update(records.extents[leg.extent], segment=index)
+        segments.append(replace(segments[0], index=index, legs=legs, initialised=index == 1))
+    for count, hosts in ((counted, (0, 1)), (3, (2, 3))):
+        records.update(world.volume, segments=tuple(segments[:count]), size_bytes=count * DATA)
+        for number in hosts:
+            world.describe(number)
+    volume = world.recover(set(range(HOSTS))).records.volumes[VOLUME]
+    assert (len(volume.segments), volume.size_bytes) == (3, 3 * DATA)
