@@ -16,6 +16,7 @@ from vastskyd.kernel.devicemapper import active_table, gates, ioctl, loops, tabl
 from vastskyd.model.device_names import (
     BaseName,
     ChangeName,
+    GateName,
     PoolName,
     UseName,
     VolumeDeviceName,
@@ -192,7 +193,7 @@ async def test_data_and_flushes_reach_the_legs(world: LabWorld) -> None:
 async def test_the_ports_and_udev_show_no_part_and_none_outlives_its_array(world: LabWorld) -> None:
     stack, kernel = await array(world), world.kernel
     await volume(stack)
-    assert len(parts()) == 3
+    assert len(parts()) == 4
     shown = await device_of(world, NAME)
     assert (shown.slaves, shown.lacks_gate) == ((Path(stack.array).name,), False)
     assert len(await kernel.dm.devices()) == 3
@@ -203,6 +204,26 @@ async def test_the_ports_and_udev_show_no_part_and_none_outlives_its_array(world
     await kernel.dm.remove(NAME)
     await kernel.md.stop(stack.array)
     await eventually(lambda: not parts())
+
+
+async def test_a_scan_of_the_gate_meets_no_error_that_would_close_it(world: LabWorld) -> None:
+    stack = await array(world)
+    device = await volume(stack)
+    await world.write(device, SIZE - len(BLOCK), BLOCK)
+    gate = GateName(sysfs.device_number(stack.array)).dm_name("gate")
+    await world.settle_udev()
+    assert not any(await world.read(f"/dev/mapper/{gate}", 0, SIZE))
+
+
+async def test_a_loop_device_on_a_namesake_is_not_taken_for_a_gates(world: LabWorld) -> None:
+    stack = await array(world)
+    await volume(stack)
+    name = GateName(sysfs.device_number(stack.array))
+    file = f"/run/dm-{ioctl.call(ioctl.Command.DEV_STATUS, name.dm_name('backing')).minor}"
+    foreign = await aside(f"truncate -s {SIZE} {file} && losetup --find --show {file}")
+    with loops.held(Path(foreign.strip()).name, name) as number:
+        assert not number
+    await aside(f"losetup --detach {foreign.strip()}; rm {file}")
 
 
 async def test_detaching_all_loop_devices_is_harmless(world: LabWorld) -> None:

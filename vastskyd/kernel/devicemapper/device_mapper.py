@@ -412,9 +412,9 @@ def _remove(name: str) -> None:
     fail_path). So the device is suspended with a flush first, and queued I/O fails before that."""
     alignment.remove_filter(name)
     answer = ioctl.call(Command.DEV_STATUS, name)
+    if ChangeName.parse(answer.uuid):
+        gates.remove(sysfs.device_number(f"/dev/dm-{answer.minor}"))
     if answer.open_count:
-        if ChangeName.parse(answer.uuid):
-            gates.remove(sysfs.device_number(f"/dev/dm-{answer.minor}"))
         adapters.discard_above(f"dm-{answer.minor}")
         answer = ioctl.call(Command.DEV_STATUS, name)
     quiet = answer.open_count == 0 and bool(answer.flags & Flag.ACTIVE_PRESENT)

@@ -15,7 +15,7 @@ import errno
 import os
 import threading
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from functools import partial
@@ -29,7 +29,7 @@ from vastskyd.model.units import SECTOR_BYTES
 
 _MODULES = ("loop", "dm-delay", "dm-multipath", "dm-round-robin")
 _ARRAY = "9:"  # MD_MAJOR in include/uapi/linux/major.h
-_PARTS = ("front", "backing", "gate")  # from the top
+_PARTS = ("front", "backing", "gate", "drain")  # from the top
 # Each new device waits for the kernel several times, and a large volume has hundreds of arrays.
 _THREADS = 16
 
@@ -99,7 +99,10 @@ def _new_loop(opened: ExitStack, name: GateName) -> str:
 def _connect(name: GateName) -> str:
     """Gives the parts their tables, and returns the gate. A closed gate stays closed."""
     below, size_bytes = name.below, sysfs.size_bytes(f"/sys/dev/block/{name.below}")
-    gate = _ensure_part(name, "gate", tables.guard(below, size_bytes), sysfs.number_name(below))
+    # A read error would close the gate, so a program that scans it gets zeros from the drain.
+    rows = tables.only_flushes(below, size_bytes)
+    drain = _ensure_part(name, "drain", rows, sysfs.number_name(below))
+    gate = _ensure_part(name, "gate", tables.guard(sysfs.device_number(drain), size_bytes), drain)
     number = sysfs.device_number(gate)
     row = tables.gated(_whole(below, size_bytes)[0], below, number)
     backing = _ensure_part(name, "backing", (row,), gate)
@@ -128,31 +131,32 @@ def _has_part(name: GateName, part: str) -> bool:
 
 
 def _table(dm_name: str) -> tuple[Target, ...]:
-    """Returns no rows if the device does not exist."""
+    return _if_present(partial(active_table.read, dm_name)) or ()
+
+
+def _if_present[T](act: Callable[[], T]) -> T | None:
+    """Returns None if the device does not exist."""
     try:
-        return active_table.read(dm_name)
+        return act()
     except OSError as error:
         if error.errno != errno.ENXIO:
             raise
-        return ()
+        return None
 
 
 def close(below: str) -> None:
     """Fails all later flushes and FUA writes that pass the device's gate, if it has one."""
     dm_name = GateName(below).dm_name("gate")
-    if _table(dm_name):
-        ioctl.call(Command.TARGET_MESSAGE, dm_name, message=f"fail_path {below}")
+    if table := tables.read_leg(_table(dm_name)):
+        message = f"fail_path {table.paths[0]}"
+        _if_present(partial(ioctl.call, Command.TARGET_MESSAGE, dm_name, message=message))
 
 
 def remove(below: str) -> None:
     """Removes what exists of a device's gate. Fails with EBUSY while the gate is in use."""
     with _changing[below]:
-        for part in _PARTS:
-            try:
-                ioctl.call(Command.DEV_REMOVE, GateName(below).dm_name(part), udev=ioctl.INTERNAL)
-            except OSError as error:
-                if error.errno != errno.ENXIO:
-                    raise
+        for dm_name in map(GateName(below).dm_name, _PARTS):
+            _if_present(partial(ioctl.call, Command.DEV_REMOVE, dm_name, udev=ioctl.INTERNAL))
 
 
 # --- what the ports show ------------------------------------------------------------------------

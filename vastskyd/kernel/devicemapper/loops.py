@@ -15,6 +15,8 @@ from vastskyd.model.errors import BusyError
 # include/uapi/linux/loop.h; of struct loop_config, `fd`, `block_size` and `info.lo_flags`
 _LOOP_CTL_GET_FREE, _LOOP_CONFIGURE, _AUTOCLEAR, _DIRECT_IO = 0x4C82, 0x4C0A, 4, 16
 _LOOP_CONFIG = struct.Struct("=II52xI240x")
+# LOOP_GET_STATUS64, with lo_rdevice of struct loop_info64
+_LOOP_STATUS, _LOOP_INFO = 0x4C05, struct.Struct("=16xQ208x")
 # The kernel does not reserve the free device that it names, so another program can take it.
 _ATTEMPTS_MAX = 10
 _choosing = threading.Lock()
@@ -62,8 +64,12 @@ def held(kernel_name: str, gate: GateName) -> Iterator[str]:
     with ExitStack() as opened:
         number = ""
         with suppress(OSError):
-            _open(device := f"/dev/{kernel_name}", os.O_RDONLY, opened)
-            number = sysfs.device_number(device) if gate_of(kernel_name) == gate else ""
+            loop = _open(device := f"/dev/{kernel_name}", os.O_RDONLY, opened)
+            # `gate_of` relies on the name of its file, which another file can have too.
+            (backing,) = _LOOP_INFO.unpack(fcntl.ioctl(loop, _LOOP_STATUS, bytes(_LOOP_INFO.size)))
+            uuid = f"/sys/dev/block/{os.major(backing)}:{os.minor(backing)}/dm/uuid"
+            if GateName.parse(sysfs.attribute(uuid) or "") == gate:
+                number = sysfs.device_number(device)
         yield number
 
 

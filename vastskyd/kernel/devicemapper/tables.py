@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from vastskyd.kernel.devicemapper.ioctl import Target
 from vastskyd.model.errors import DeviceError
-from vastskyd.model.units import GIB, MD_DATA_OFFSET_BYTES, MIB, SECTOR_BYTES
+from vastskyd.model.units import GIB, KIB, MD_DATA_OFFSET_BYTES, MIB, SECTOR_BYTES
 from vastskyd.ports.devicemapper import PathCondition
 
 _MULTIPATH = "multipath"
@@ -104,6 +104,13 @@ def flush_device(row: Target) -> str:
     """Returns the device that gets the flushes of a linear or dm-delay row; otherwise nothing."""
     words = row.parameters.split()
     return {"linear": words[:1], "delay": words[-3:-2]}.get(row.kind, [""])[0]
+
+
+def only_flushes(number: str, size_bytes: int) -> tuple[Target, ...]:
+    """Returns a table of zeros that sends flushes to a device. It maps a block of that device
+    after `size_bytes`, because only targets get flushes."""
+    zeros = Target(0, sectors(size_bytes), "zero", "")
+    return (zeros, Target(zeros.length_sectors, sectors(4 * KIB), "linear", f"{number} 0"))
 
 
 def pathless(size_bytes: int) -> tuple[Target, ...]:
