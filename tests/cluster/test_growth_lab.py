@@ -27,6 +27,7 @@ def test_a_mounted_volume_grows(cluster: Cluster) -> None:
         last = int(head.run("cat /run/written").stdout)
         sums = head.run("cd /mnt && sha256sum [0-9]* large").stdout
         cluster.ctl("volume rename growing grown")
+        head.run("udevadm wait /dev/vastsky/grown", 60)  # the head renames its device afterwards
         head.run("umount /mnt && e2fsck -fn $(readlink -f /dev/vastsky/grown)", 60)
         cluster.ctl("volume detach grown && vastskyctl volume rename grown growing", 120)
         cluster.ctl(f"volume attach growing {HEAD}", 120)
