@@ -11,6 +11,7 @@ from vastskyd.head.observer import stacks_in
 from vastskyd.head.planning.actions import (
     Action,
     AddMember,
+    CloseGates,
     Connect,
     DisconnectInitiators,
     EndWriters,
@@ -205,6 +206,7 @@ def test_a_forced_teardown_holds_all_legs_before_it_fails_any() -> None:
         DisconnectInitiators,
         *[HoldLegIo] * 5,
         EndWriters,
+        CloseGates,
         *[FailLegIo] * 5,
         FailParityIo,
         UnmapVolume,
@@ -227,7 +229,7 @@ def test_the_journal_stops_last() -> None:
 def test_a_detach_does_not_write_the_journal_without_a_quorum() -> None:
     stalled = running(replace(STARTING, dead=(0,)))
     kinds = stalled.kinds(structs.replace(stalled.spec(), attached=False))
-    assert kinds == [*[HoldLegIo] * 5, *[FailLegIo] * 5, FailParityIo, StopArray]
+    assert kinds == [*[HoldLegIo] * 5, CloseGates, *[FailLegIo] * 5, FailParityIo, StopArray]
 
 
 def test_a_released_array_and_its_journal_are_stopped() -> None:

@@ -22,7 +22,7 @@ def complete_host(root: Path) -> Path:
     for program in ("dmsetup", "mdadm", "qemu-storage-daemon", "udevadm", "wipefs"):
         put(root / "usr/sbin" / program)
     loadable = ("dm-multipath", "dm-round-robin", "dm-queue-length", "raid1", "nbd", "tls")
-    loadable += ("dm-delay", "dm-zero")
+    loadable += ("dm-delay", "dm-zero", "loop")
     put(root / MODULES / "modules.dep", "".join(f"kernel/{name}.ko.xz:\n" for name in loadable))
     put(root / MODULES / "modules.builtin", "kernel/drivers/md/dm-mod.ko\n")
     return root

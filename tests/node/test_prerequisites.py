@@ -25,7 +25,7 @@ def root(tmp_path: Path) -> Path:
         ("usr/lib/udev/rules.d/56-vastsky.rules", "56-vastsky.rules; install the vastskyd package"),
         ("usr/lib/systemd/system/vastsky-export@.service", "rules: vastsky-export@.service;"),
         (f"{MODULES}/modules.builtin", "missing kernel modules: dm-mod;"),
-        ("usr/lib/modules", "dm-mod, dm-multipath, dm-round-robin, dm-delay, dm-zero, raid1"),
+        ("usr/lib/modules", "dm-mod, dm-multipath, dm-round-robin, dm-delay, dm-zero, loop, raid1"),
     ],
 )
 def test_a_missing_prerequisite_is_named(root: Path, path: str, expected: str) -> None:

@@ -119,20 +119,6 @@ MUTANTS = (
         "unreachable_leg_is_awaited_when_the_other_has_lost_its_cache",
     ),
     _simulated(
-        "teardown-fails-flushes",
-        "a fenced head acknowledges a flush that reached no disk",
-        "vastskyd/head/planning/teardown.py",
-        ("any(map(may_be_cached, legs)) or ", ""),
-        "forced_removal_kills_writers_before_a_flush_can_fail",
-    ),
-    _simulated(
-        "teardown-fails-local-flushes",
-        "a single host acknowledges a flush that reached none of its disks",
-        "vastskyd/head/planning/teardown.py",
-        (" or all(map(observed.is_local, legs))", ""),
-        "forced_removal_on_a_single_host_kills_writers_first",
-    ),
-    _simulated(
         "detach-commits-lost-blocks",
         "a pool's last commit maps blocks whose writes were lost",
         "vastskyd/head/planning/teardown.py",
