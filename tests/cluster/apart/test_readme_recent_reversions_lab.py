@@ -21,6 +21,7 @@ from tests.cluster.apart.readme_fixtures import (
 from tools.cluster.cluster import Cluster, eventually
 from tools.cluster.copies import compare_all_copies
 from tools.lab.guest import Guest
+from tools.lab.kernels import STABLE
 from tools.lab.lab import Lab
 
 pytestmark = pytest.mark.lab
@@ -28,7 +29,7 @@ pytestmark = pytest.mark.lab
 
 @pytest.fixture(scope="module")
 def site(lab_template: None, debs: tuple[Path, ...]) -> Iterator[Cluster]:
-    with Lab() as lab:
+    with Lab(kernels={FIRST: STABLE}) as lab:
         cluster = readme_with_plain_mount(lab, debs)
         cluster[FIRST].run(f"umount {FOLDER}", LIMIT_S)
         yield cluster
@@ -53,7 +54,7 @@ def copy(source: Path, target: Path) -> None:
 def test_reverted_host_returns_the_latest_data(
     site: Cluster, tmp_path: Path, role: str, age_s: int
 ) -> None:
-    head, store = (site[name] for name in site.stores_of(VOLUME))
+    head, store = site[FIRST], site[HOSTS[1]]
     administer(head, f"volume detach {VOLUME}")  # this clears the bitmap
     administer(head, f"volume attach {VOLUME} {head.name}")
     victim = head if role == "head" else store
