@@ -1,6 +1,7 @@
 """Applies rules.d with the real udev: which disks it marks as ours, and which links volumes get."""
 
 import shutil
+import re
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -10,6 +11,7 @@ import pytest
 from tests.kernel.loops import loop_device
 from tests.requirements import require_program
 from tests.udev.udevd import OURS, Udevd, private_udevd
+from vastskyd.kernel.devicemapper import ioctl
 from vastskyd.model.device_names import BaseName, UseName, VolumeDeviceName, volume_dm_name
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.ondisk.disk_metadata import SLOT_MAGIC, SLOT_OFFSETS_BYTES
@@ -186,3 +188,10 @@ def test_an_internal_device_has_no_links_and_is_left_alone(
         found = udevd.properties(disk, rules)
         assert found["SYSTEMD_READY"] == "0"
         assert found["DM_UDEV_DISABLE_OTHER_RULES_FLAG"] == "1"
+
+
+def test_the_rule_for_internal_devices_decodes_their_cookie() -> None:
+    text = (OURS / "09-vastsky.rules").read_text()
+    assert f'ENV{{DM_COOKIE}}=="{ioctl.cookie(ioctl.INTERNAL)}"' in text
+    decoded = re.findall(r'ENV\{DM_UDEV_(\w+)_FLAG\}="1"', text)
+    assert set(decoded) == {flag.name for flag in ioctl.INTERNAL}
