@@ -18,6 +18,7 @@ VOLUME, DEVICE, FOLDER = "data", "/dev/vastsky/data", "/srv"
 SERVED_FOLDER = "/srv/vastsky/data"
 LIMIT_S = 240
 SETTLED_S = 90
+_SHOWN_DISKS = "host{1,2,3}:/dev/nvme0n1"
 
 
 def readme_with_plain_mount(
@@ -42,11 +43,12 @@ def follow_readme(
     hosts = Hosts(lab, heads=HOSTS, stores=())
     disks = {name: [Disk("d1", disk_mib * MIB)] for name in HOSTS} | dict.fromkeys(clients, ())
     lab.up(disks, debs, hosts.prepare_with_defaults)
-    disk = lab[FIRST].run(["realpath", lab[FIRST].disk_link("d1")]).stdout.strip()
+    paths = (lab[each].run(["realpath", lab[each].disk_link("d1")]).stdout for each in HOSTS)
+    enrolled = " ".join(f"{each}:{path.strip()}" for each, path in zip(HOSTS, paths, strict=True))
     token, readme = "", (ROOT / "README.md").read_text()
     for host, line in re.findall(r"^(host\d)# (.*?)(?: +#.*)?$", readme, re.M):
         command = re.sub(r"192\.0\.2\.\d+", lab[host].address("A"), line)
-        for shown, real in (("vsky1-...", token), ("/dev/nvme0n1", disk), ("100G", "32M")):
+        for shown, real in (("vsky1-...", token), (_SHOWN_DISKS, enrolled), ("100G", "32M")):
             command = command.replace(shown, real)
         output = lab[host].run(command, LIMIT_S).stdout
         if command.endswith("cluster token"):
