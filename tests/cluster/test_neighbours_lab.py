@@ -211,7 +211,7 @@ def internals(guest: Guest) -> set[str]:
     names = dict(line.split() for line in listed.splitlines() if "VASTSKY-" in line)
     paths = (
         "cd /sys/block; ls -d md*; grep -l ^vastsky: nbd*/backend | cut -d/ -f1;"
-        " grep -ls ^/dev/dm- loop*/loop/backing_file | cut -d/ -f1; true"
+        " grep -ls -e ^/dev/dm- -e memfd:vastsky- loop*/loop/backing_file | cut -d/ -f1; true"
     )
     return {name for name, uuid in names.items() if not uuid.startswith("VASTSKY-VOLUME-")} | set(
         guest.run(f"{paths} 2>/dev/null").stdout.split()

@@ -14,6 +14,7 @@ from tests.contract.udev_fixtures import assert_left_alone
 from vastskyd.kernel import direct_io, modules, sysfs
 from vastskyd.kernel.devicemapper import active_table, gates, ioctl, loops, tables
 from vastskyd.model.device_names import (
+    GATE_FILE,
     BaseName,
     ChangeName,
     GateName,
@@ -36,7 +37,8 @@ def gate_loops() -> list[str]:
 
 
 def parts() -> list[str]:
-    return [*(name for name, _ in ioctl.list_devices(["VASTSKY-GATE-"])), *gate_loops()]
+    internal = filter(loops.is_internal, sysfs.names(sysfs.BLOCK))
+    return [*(name for name, _ in ioctl.list_devices(["VASTSKY-GATE-"])), *internal]
 
 
 async def array(world: LabWorld, segment: int = 5) -> Stack:
@@ -135,7 +137,7 @@ async def test_a_copy_device_has_a_gate(world: LabWorld) -> None:
     await dm.remove(NAME)
     await eventually(lambda: not gate_loops())
     await dm.remove(copy.dm_name())
-    assert not parts()
+    await eventually(lambda: not parts())
 
 
 def write_from_two_pages(device: str) -> None:
@@ -182,6 +184,7 @@ async def test_data_and_flushes_reach_the_legs(world: LabWorld) -> None:
     kept = gate_loops()
     assert await volume(first, second) == device
     assert set(kept) < set(gate_loops())
+    assert sum(loops.has_file(each, GATE_FILE) for each in sysfs.names(sysfs.BLOCK)) == 1
     await world.write(device, SIZE - 512, OTHER)
     assert await world.read(first.array, SIZE - len(BLOCK), len(BLOCK)) == BLOCK[512:] + OTHER[:512]
     assert await world.read(second.array, 0, len(OTHER) - 512) == OTHER[512:]
@@ -193,7 +196,7 @@ async def test_data_and_flushes_reach_the_legs(world: LabWorld) -> None:
 async def test_the_ports_and_udev_show_no_part_and_none_outlives_its_array(world: LabWorld) -> None:
     stack, kernel = await array(world), world.kernel
     await volume(stack)
-    assert len(parts()) == 4
+    assert len(parts()) == 5
     shown = await device_of(world, NAME)
     assert (shown.slaves, shown.lacks_gate) == ((Path(stack.array).name,), False)
     assert len(await kernel.dm.devices()) == 3
@@ -213,6 +216,8 @@ async def test_a_scan_of_the_gate_meets_no_error_that_would_close_it(world: LabW
     gate = GateName(sysfs.device_number(stack.array)).dm_name("gate")
     await world.settle_udev()
     assert not any(await world.read(f"/dev/mapper/{gate}", 0, SIZE))
+    await aside("cat /dev/mapper/vastsky-link-gate-* >/dev/null")  # with read-ahead
+    await world.flush(device)
 
 
 async def test_a_loop_device_on_a_namesake_is_not_taken_for_a_gates(world: LabWorld) -> None:

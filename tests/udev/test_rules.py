@@ -1,7 +1,7 @@
 """Applies rules.d with the real udev: which disks it marks as ours, and which links volumes get."""
 
-import shutil
 import re
+import shutil
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path

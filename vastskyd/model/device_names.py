@@ -383,8 +383,8 @@ class SplitName(msgspec.Struct, frozen=True):
 
 
 MASK_PARTS = ("top", "reads", "writes")
-# The memory files behind the loop devices of a mask and of a wreck.
-MASK_FILE, WRECK_FILE = "vastsky-mask", "vastsky-wreck"
+# The memory files behind the loop devices of a gate's drain, a mask and a wreck.
+GATE_FILE, MASK_FILE, WRECK_FILE = "vastsky-gate", "vastsky-mask", "vastsky-wreck"
 
 
 class MaskName(msgspec.Struct, frozen=True):

@@ -99,9 +99,7 @@ def _new_loop(opened: ExitStack, name: GateName) -> str:
 def _connect(name: GateName) -> str:
     """Gives the parts their tables, and returns the gate. A closed gate stays closed."""
     below, size_bytes = name.below, sysfs.size_bytes(f"/sys/dev/block/{name.below}")
-    # A read error would close the gate, so a program that scans it gets zeros from the drain.
-    rows = tables.only_flushes(below, size_bytes)
-    drain = _ensure_part(name, "drain", rows, sysfs.number_name(below))
+    drain = _ensure_drain(name, size_bytes)
     gate = _ensure_part(name, "gate", tables.guard(sysfs.device_number(drain), size_bytes), drain)
     number = sysfs.device_number(gate)
     row = tables.gated(_whole(below, size_bytes)[0], below, number)
@@ -109,6 +107,15 @@ def _connect(name: GateName) -> str:
     if _has_part(name, "front"):
         _ensure_part(name, "front", _whole(sysfs.device_number(backing), size_bytes), backing)
     return number
+
+
+def _ensure_drain(name: GateName, size_bytes: int) -> str:
+    """A read error would close the gate, so a program that scans it gets zeros from its path. They
+    cannot come from dm-zero, which fails read-ahead."""
+    if rows := _table(name.dm_name("drain")):
+        return _ensure_part(name, "drain", rows, sysfs.number_name(name.below))
+    with loops.shared_zeros() as zeros:
+        return _ensure_part(name, "drain", tables.only_flushes(name.below, zeros, size_bytes))
 
 
 def pass_flushes(below: str) -> None:

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 
 from vastskyd.kernel import direct_io, sysfs
-from vastskyd.model.device_names import MASK_FILE, WRECK_FILE, GateName
+from vastskyd.model.device_names import GATE_FILE, MASK_FILE, WRECK_FILE, GateName
 from vastskyd.model.errors import BusyError
 
 # include/uapi/linux/loop.h; of struct loop_config, `fd`, `block_size` and `info.lo_flags`
@@ -21,6 +21,10 @@ _LOOP_STATUS, _LOOP_INFO = 0x4C05, struct.Struct("=16xQ208x")
 _ATTEMPTS_MAX = 10
 _choosing = threading.Lock()
 
+_SHARED_BYTES = 1 << 50  # more than any array has
+_sharing = threading.Lock()
+_shared: list[str] = []  # the kernel name of the latest device from `shared_zeros`
+
 
 @contextmanager
 def zeros(file_name: str, size_bytes: int) -> Iterator[str]:
@@ -29,6 +33,26 @@ def zeros(file_name: str, size_bytes: int) -> Iterator[str]:
         file.truncate(size_bytes)
         with attached(file.fileno()) as number:
             yield number
+
+
+@contextmanager
+def shared_zeros() -> Iterator[str]:
+    """Like `zeros`, but yields the previous call's device if that still exists."""
+    with ExitStack() as opened:
+        with _sharing:
+            is_known = bool(_shared) and has_file(_shared[0], GATE_FILE)
+            number = _held_zeros(_shared[0], opened) if is_known else ""
+            number = number or opened.enter_context(zeros(GATE_FILE, _SHARED_BYTES))
+            _shared[:] = [sysfs.number_name(number)]
+        yield number
+
+
+def _held_zeros(kernel_name: str, opened: ExitStack) -> str:
+    try:
+        _open(device := f"/dev/{kernel_name}", os.O_RDONLY, opened)
+    except OSError:
+        return ""
+    return sysfs.device_number(device) if has_file(kernel_name, GATE_FILE) else ""
 
 
 @contextmanager
@@ -75,7 +99,7 @@ def held(kernel_name: str, gate: GateName) -> Iterator[str]:
 
 def is_internal(kernel_name: str) -> bool:
     """Returns whether a device is any of these loop devices."""
-    in_memory = (has_file(kernel_name, each) for each in (MASK_FILE, WRECK_FILE))
+    in_memory = (has_file(kernel_name, each) for each in (GATE_FILE, MASK_FILE, WRECK_FILE))
     return any(in_memory) or gate_of(kernel_name) is not None
 
 

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from vastskyd.kernel.devicemapper.ioctl import Target
 from vastskyd.model.errors import DeviceError
-from vastskyd.model.units import GIB, KIB, MD_DATA_OFFSET_BYTES, MIB, SECTOR_BYTES
+from vastskyd.model.units import GIB, MD_DATA_OFFSET_BYTES, MIB, SECTOR_BYTES
 from vastskyd.ports.devicemapper import PathCondition
 
 _MULTIPATH = "multipath"
@@ -106,11 +106,9 @@ def flush_device(row: Target) -> str:
     return {"linear": words[:1], "delay": words[-3:-2]}.get(row.kind, [""])[0]
 
 
-def only_flushes(number: str, size_bytes: int) -> tuple[Target, ...]:
-    """Returns a table of zeros that sends flushes to a device. It maps a block of that device
-    after `size_bytes`, because only targets get flushes."""
-    zeros = Target(0, sectors(size_bytes), "zero", "")
-    return (zeros, Target(zeros.length_sectors, sectors(4 * KIB), "linear", f"{number} 0"))
+def only_flushes(number: str, rest: str, size_bytes: int) -> tuple[Target, ...]:
+    """Returns a table that sends flushes to one device, and the `rest` to another."""
+    return (gated(linear(((rest, 0, size_bytes),))[0], rest, number),)
 
 
 def pathless(size_bytes: int) -> tuple[Target, ...]:
