@@ -54,12 +54,13 @@ AREAS = {
         "kernel[thin] /test_at_rest_",
     ),
     "transports": Area(
-        "vastskyd/transports/ connections.py vastsky-export@ volume_server.py serving.py queue_set",
+        "vastskyd/transports/ vastskyd/services/target.py connections.py vastsky-export@"
+        " volume_server.py serving.py queue_set",
         "kernel[transports] /test_transports_ /test_serve_ /test_fio_ /test_matrix_network_"
         " /test_durability /test_queue_settings_",
     ),
     "shares": Area(
-        "share served/ serving.py volume_serv vastsky-smb@ tickle@ vastsky-nfs@"
+        "share vastskyd/services/ serving.py volume_serv vastsky-smb@ tickle@ vastsky-nfs@"
         " vastsky-mount@ vastsky-net@ vastsky-address@ vastsky-leases vastsky-trim@"
         " vastsky-guard vastsky-withdraw derived/guards.py"
         " needs.py readiness.py checklists.py standby_checks.py standby_heads.py",
@@ -102,7 +103,8 @@ AREAS = {
         " /test_readme_recent_reversions_ /test_lost_database_",
     ),
     "reboots": Area(
-        "shutdown blocked_volumes.py maintenance.py served/ postinst closing.py reliance.py",
+        "shutdown blocked_volumes.py maintenance.py vastskyd/services/ postinst closing.py"
+        " reliance.py",
         "/test_readme_clients_ /test_plain_reboots_ /test_readme_shutdowns_",
     ),
     "tls": Area("vastskyd/peers/ certificate tls.py", "/test_certificates_ /test_encrypted_"),

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.requirements import require_program
-from tests.transports.served.namespace import Namespace
+from tests.services.namespace import Namespace
 from tools.lab.platforms.debian_testing import RUST_PROGRAMS, ensure_rust_coreutils
 
 BOTH = ["gnu", pytest.param("rust", marks=pytest.mark.long)]

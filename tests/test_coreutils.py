@@ -9,7 +9,7 @@ import pytest
 
 from tests import coreutils
 from tests.kernel.loops import loop_device
-from tests.transports.served.namespace import namespace
+from tests.services.namespace import namespace
 from vastskyd.kernel.devicemapper import freeze
 from vastskyd.model.units import MIB
 from vastskyd.objects.cluster import index

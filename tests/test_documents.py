@@ -205,7 +205,7 @@ def test_port_table_matches_the_code() -> None:
     fixed |= {value for name, value in vars(stores).items() if name.endswith("_PORT")}
     fixed.add(store_creation._PORT_FIRST)
     fixed.add(network.USE_PORTS[0])
-    served = TOP / "vastskyd/transports/served"
+    served = TOP / "vastskyd/services"
     shares = (served / "steps/nfs.bash").read_text() + (served / "smb.py").read_text()
     fixed |= set(map(int, re.findall(r'(?:echo "tcp |"smb ports": ")(\d+)', shares)))
     documented = re.findall(r"^\| (\d+) ", (TOP / "docs/guide/planning.md").read_text(), re.M)

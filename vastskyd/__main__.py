@@ -10,7 +10,7 @@ def main() -> None:
     omit_memory()
     match sys.argv[1:]:
         case ["--tickle", directory] if directory.startswith("/"):
-            from vastskyd.transports.served import tickle  # noqa: PLC0415 — see above
+            from vastskyd.services import tickle  # noqa: PLC0415 — see above
 
             tickle.run(directory)
         case _:

@@ -42,7 +42,7 @@ def main() -> None:
         program.let_volumes_go()
         return
     if arguments.tickle is not None:
-        from vastskyd.transports.served import tickle  # noqa: PLC0415 — see above
+        from vastskyd.services import tickle  # noqa: PLC0415 — see above
 
         tickle.run(arguments.tickle)
     if array := arguments.sync_array or arguments.release_array:

@@ -6,7 +6,7 @@ from ipaddress import ip_address
 import pytest
 
 from tests.requirements import require_program
-from tests.transports.served.namespace import namespace
+from tests.services.namespace import namespace
 from vastskyd.drivers.csi.packet_filter import ruleset
 
 pytestmark = pytest.mark.long

@@ -5,8 +5,8 @@ import pytest
 from vastskyd.head.services.restarts import COUNT_MAX, RecentRestarts
 from vastskyd.model.state.restarts import RESTART_WINDOW_S
 from vastskyd.ports.volume_target import ServiceStatus
-from vastskyd.transports.served.units.progress import interruptions
-from vastskyd.transports.served.units.systemd import unit_state
+from vastskyd.services.units.progress import interruptions
+from vastskyd.services.units.systemd import unit_state
 
 STATES = {
     "runs": "ActiveState=active Result=success",

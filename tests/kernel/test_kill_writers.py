@@ -16,7 +16,7 @@ import pytest
 
 from tests.kernel.loops import loop_device, nobody_looks_for_one
 from tests.requirements import require_program
-from tests.transports.served.namespace import namespace
+from tests.services.namespace import namespace
 from tests.waiting import HANG_LIMIT_S, block_until
 from vastskyd.kernel import kill_writers
 from vastskyd.kernel.devicemapper.device_mapper import LinuxDeviceMapper

@@ -7,7 +7,7 @@ import pytest
 
 from tests.kernel.loops import loop_device, nobody_looks_for_one
 from tests.requirements import require_program
-from tests.transports.served.namespace import namespace
+from tests.services.namespace import namespace
 from vastskyd.kernel import device_users, kill_writers, mounts
 from vastskyd.kernel.devicemapper import freeze
 from vastskyd.kernel.shutdown import dismantling

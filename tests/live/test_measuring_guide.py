@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.requirements import require_program
-from tests.transports.served.namespace import namespace
+from tests.services.namespace import namespace
 from tests.waiting import block_until
 from vastskyd.model.units import MIB
 from vastskyd.simulator.live.session import open_session

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from tests.requirements import require_program
-from vastskyd.transports.served import target
-from vastskyd.transports.served.directory import steps_script
+from vastskyd.services import target
+from vastskyd.services.directory import steps_script
 
 ROOT = Path(__file__).resolve().parents[2]
 SPEC = (ROOT / "packaging/rpm/vastskyd.spec").read_text()
@@ -38,10 +38,10 @@ REQUIRED = {
 }
 REPORTED = {
     ("etcd-server", "etcd"): "etcd",  # by store/etcd/members.py
-    ("vastsky-objects", "vastsky-objects"): "vastsky-objects",  # by served/objects.py
-    ("nfs-kernel-server", "nfs-utils"): "exportfs nfsdcld rpc.mountd",  # by served/target.py
+    ("vastsky-objects", "vastsky-objects"): "vastsky-objects",  # by services/objects.py
+    ("nfs-kernel-server", "nfs-utils"): "exportfs nfsdcld rpc.mountd",  # by services/target.py
     ("samba", "samba"): "net smbcontrol smbd smbstatus",  # likewise; samba depends on its tools
-    ("xfsprogs", "xfsprogs"): "xfs_growfs",  # by `require_to_grow` in served/steps/
+    ("xfsprogs", "xfsprogs"): "xfs_growfs",  # by `require_to_grow` in services/steps/
     ("btrfs-progs", "btrfs-progs"): "btrfs",  # likewise
 }
 BESIDE_THEIR_CALLERS = {

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from tests.transports.served.namespace import namespace
+from tests.services.namespace import namespace
 from vastskyd.model.state.route_faults import Symptom
 from vastskyd.peers.route_check import check_route
 

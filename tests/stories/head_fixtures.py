@@ -16,7 +16,7 @@ from tests.requirements import CAP_SYS_ADMIN, require_capability, require_progra
 from tests.units.unit_fixtures import UNITS
 from tests.waiting import HANG_LIMIT_S, block_until
 from vastskyd.kernel.subprocesses import ENVIRONMENT
-from vastskyd.transports.served.units.unit_properties import SOCKET
+from vastskyd.services.units.unit_properties import SOCKET
 
 # systemd refuses connections to its own socket from outside its PID namespace.
 RELAY = "/run/relay"

@@ -22,11 +22,11 @@ from vastskyd.kernel.mounts import is_claimed
 from vastskyd.kernel.subprocesses import Outcome
 from vastskyd.model.errors import DeviceError
 from vastskyd.ports.volume_target import ServedVolume, ServiceStatus
+from vastskyd.services.directory import ROOT
+from vastskyd.services.target import ServedVolumes
+from vastskyd.services.units.polled_units import INVOCATIONS
+from vastskyd.services.units.systemd import Systemd
 from vastskyd.simulator.kernel.volume_target import FakeVolumeTarget
-from vastskyd.transports.served.directory import ROOT
-from vastskyd.transports.served.target import ServedVolumes
-from vastskyd.transports.served.units.polled_units import INVOCATIONS
-from vastskyd.transports.served.units.systemd import Systemd
 
 _HEAD: ContextVar[Head] = ContextVar("head")
 # EXT4_IOC_SHUTDOWN, which is also XFS_IOC_GOINGDOWN, with NOLOGFLUSH.

@@ -10,8 +10,8 @@ from tests.stories.site_fixtures import Site, story
 from tests.tiers import long_except
 from tests.waiting import HANG_LIMIT_S
 from vastskyd.head.volume_services import POLL_S
-from vastskyd.transports.served.units import unit_properties
-from vastskyd.transports.served.units.polled_units import REFRESH_S
+from vastskyd.services.units import unit_properties
+from vastskyd.services.units.polled_units import REFRESH_S
 
 UNIT = "db.service"
 

@@ -6,8 +6,8 @@ from tests.stories.head_fixtures import Head
 from tests.stories.target_fixtures import on_head, run_on_head
 from vastskyd.kernel import subprocesses
 from vastskyd.model.state.needs import Account, Need, NeedKind
-from vastskyd.transports.served.needs import accounts, unmet
-from vastskyd.transports.served.units.systemd import Systemd
+from vastskyd.services.needs import accounts, unmet
+from vastskyd.services.units.systemd import Systemd
 
 # Each setting, and what the head lacks for it.
 BROKEN = {

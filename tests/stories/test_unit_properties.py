@@ -9,9 +9,9 @@ from tests.stories.head_fixtures import RELAY, Head, gate
 from tests.stories.target_fixtures import on_head, run_on_head
 from tests.waiting import HANG_LIMIT_S
 from vastskyd.kernel import subprocesses
-from vastskyd.transports.served.units import unit_properties
-from vastskyd.transports.served.units.polled_units import INVOCATIONS, PolledUnits
-from vastskyd.transports.served.units.systemd import Systemd
+from vastskyd.services.units import unit_properties
+from vastskyd.services.units.polled_units import INVOCATIONS, PolledUnits
+from vastskyd.services.units.systemd import Systemd
 
 TASK = "[Service]\nType=oneshot\nRemainAfterExit=yes\n"
 UNITS = {

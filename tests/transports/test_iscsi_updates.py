@@ -6,14 +6,14 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 from msgspec.structs import replace
 
-from tests.transports.serving_fixtures import ID, ISCSI
+from tests.services.serving_fixtures import ID, ISCSI
 from vastskyd.head.planning.serving import needs_stop
 from vastskyd.kernel import sysfs, tcp_connections
 from vastskyd.model.errors import DeviceError
+from vastskyd.services.directory import Applied, SettingsDirectory
+from vastskyd.services.target import ServedVolumes
 from vastskyd.transports.iscsi import volume_configfs as target
 from vastskyd.transports.iscsi import volume_target
-from vastskyd.transports.served.directory import Applied, SettingsDirectory
-from vastskyd.transports.served.target import ServedVolumes
 
 
 def export(*initiators, discards=False):

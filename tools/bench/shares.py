@@ -26,7 +26,7 @@ from tools.cluster.shares import (
 )
 from tools.lab.guest import Guest
 from tools.lab.lab import Lab
-from vastskyd.transports.served.smb import GROUP_ID
+from vastskyd.services.smb import GROUP_ID
 
 HEAD, STORES = "head1", ("store1", "store2")
 NAME = "bench"

@@ -99,8 +99,8 @@ MUTANTS = (
     mutant(
         "domain-share-without-first-acl",
         "access to a domain share survives its revocation",
-        "vastskyd/transports/served/smb_member.py",
+        "vastskyd/services/smb_member.py",
         ("    _store_first_acl()\n", ""),
-        "tests/transports/served/test_smb_domain.py::test_revoked_access_ends_below_the_folder",
+        "tests/services/test_smb_domain.py::test_revoked_access_ends_below_the_folder",
     ),
 )

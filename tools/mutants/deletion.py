@@ -125,9 +125,9 @@ MUTANTS = (
     mutant(
         "older-steps-format-protected-data",
         "after an upgrade, --mkfs runs steps that do not check a protected volume",
-        "vastskyd/transports/served/target.py",
+        "vastskyd/services/target.py",
         ("remounts=needs_steps", "remounts=False"),
-        "tests/transports/test_served.py"
+        "tests/services/test_served.py"
         "::test_steps_of_an_older_release_do_not_format_a_protected_volume",
     ),
     mutant(

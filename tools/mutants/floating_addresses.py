@@ -2,21 +2,21 @@
 
 from tools.mutants.mutant import mutant
 
-_STEPS = "tests/transports/served/test_network_steps.py::test_"
+_STEPS = "tests/services/test_network_steps.py::test_"
 _NEW = "tests/sim/test_new_addresses.py::test_"
 
 MUTANTS = (
     mutant(
         "floating-source",
         "the head keeps connecting from a floating address",
-        "vastskyd/transports/served/host_state.py",
+        "vastskyd/services/host_state.py",
         ("if is_first and _is_source(", "if False and _is_source("),
         _STEPS + "a_floating_address_that_has_become_a_source_is_added_again",
     ),
     mutant(
         "floating-local-route",
         "a head still answers for an address that it has withdrawn",
-        "vastskyd/transports/served/steps/network.bash",
+        "vastskyd/services/steps/network.bash",
         ("! has_local_route || fail", "true || fail"),
         _STEPS + "an_address_whose_local_route_remains_is_not_withdrawn",
     ),

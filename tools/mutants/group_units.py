@@ -30,14 +30,14 @@ MUTANTS = (
     mutant(
         "follower-not-bound",
         "systemd unmounts a follower below a running unit",
-        "vastskyd/transports/served/steps/units.bash",
+        "vastskyd/services/steps/units.bash",
         ('needs+=" vastsky-mount@${follower%%=*}.service"', ":"),
         "tests/stories/test_groups.py::test_a_sandboxed_unit_stops_before_its_follower_is_mounted_again",
     ),
     mutant(
         "follower-fenced-alone",
         "a unit can acknowledge a write to a follower that was fenced",
-        "vastskyd/transports/served/target.py",
+        "vastskyd/services/target.py",
         ("for each in (volume, *mains):", "for each in (volume,):"),
         "tests/stories/test_contract.py::"
         "test_a_follower_disconnects_its_main_volume_even_if_it_is_not_served[Real]",

@@ -6,8 +6,8 @@ _RULE = "vastskyd/manager/rules/attachment/moves.py"
 _STATE = "vastskyd/manager/rules/attachment/move_state.py"
 _SERVICES = "vastskyd/head/volume_services.py"
 _SLOW = "tests/sim/test_slow_services.py::test_"
-_POLLED = "vastskyd/transports/served/units/polled_units.py"
-_POLLS = "tests/transports/served/test_polled_units.py::test_systemctl_runs_only_after_a_change"
+_POLLED = "vastskyd/services/units/polled_units.py"
+_POLLS = "tests/services/test_polled_units.py::test_systemctl_runs_only_after_a_change"
 _TESTS = "tests/sim/test_moves.py::test_"
 _CHOICE = "vastskyd/manager/rules/attachment/head_choice.py"
 _STATES = "vastskyd/manager/rules/attachment/states.py"
@@ -173,10 +173,9 @@ MUTANTS = (
     mutant(
         "stop-waits-behind-hung-turns",
         "a head that is cut off during a move keeps the addresses of its waiting volumes",
-        "vastskyd/transports/served/turns.py",
+        "vastskyd/services/turns.py",
         ("self._wait_while_turns_end() if is_stop else self._wait()", "self._wait()"),
-        "tests/transports/served/test_turns.py"
-        "::test_all_stops_begin_once_the_others_hang[behind stops]",
+        "tests/services/test_turns.py::test_all_stops_begin_once_the_others_hang[behind stops]",
     ),
     mutant(
         "service-poll-trusts-silence",

@@ -2,11 +2,11 @@
 
 from tools.mutants.mutant import mutant
 
-_SERVED = "vastskyd/transports/served"
+_SERVED = "vastskyd/services"
 _UNITS = "tests/stories/test_units.py"
 _HOLDERS = "tests/stories/test_holders.py"
-_OWNERS = "tests/transports/served/test_owners.py"
-_PATHS = "tests/transports/served/test_mount_points.py"
+_OWNERS = "tests/services/test_owners.py"
+_PATHS = "tests/services/test_mount_points.py"
 
 MUTANTS = (
     mutant(

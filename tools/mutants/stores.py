@@ -15,25 +15,24 @@ MUTANTS = (
     mutant(
         "fenced-head-announces-its-address",
         "a fenced head takes the clients from the next head",
-        "vastskyd/transports/served/directory.py",
+        "vastskyd/services/directory.py",
         ('if not self.has("fenced"):', "if True:"),
-        "tests/transports/served/test_address.py::test_a_fenced_head_stops_announcing",
+        "tests/services/test_address.py::test_a_fenced_head_stops_announcing",
     ),
     mutant(
         "fenced-head-keeps-its-containers",
         "a fenced head kills the command that stops a service's containers",
-        "vastskyd/transports/served/target.py",
+        "vastskyd/services/target.py",
         (" if each not in spared]", "]"),
-        "tests/transports/served/test_idle_units.py"
+        "tests/services/test_idle_units.py"
         "::test_a_fenced_head_lets_a_killed_unit_stop_its_containers",
     ),
     mutant(
         "fenced-container-answers",
         "a fenced head's container still answers its clients through NAT",
-        "vastskyd/transports/served/plan.py",
+        "vastskyd/services/plan.py",
         ('_IP": host_network_ip(volume)', '_IP": ""'),
-        "tests/transports/served/test_address.py"
-        "::test_a_container_cannot_answer_from_a_withdrawn_address",
+        "tests/services/test_address.py::test_a_container_cannot_answer_from_a_withdrawn_address",
     ),
     mutant(
         "store-deletes-an-undrained-set",

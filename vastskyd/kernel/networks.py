@@ -14,7 +14,7 @@ _ATTRIBUTE = struct.Struct("=HH")  # rtattr
 _RTM_NEWADDR, _RTM_GETADDR = 20, 22
 _REQUEST_DUMP = 0x301
 _IFA_ADDRESS, _IFA_LOCAL, _IFA_RT_PRIORITY = 1, 2, 9
-_FLOATING_METRIC = struct.pack("=I", 1987275641)  # see transports/served/steps/network.bash
+_FLOATING_METRIC = struct.pack("=I", 1987275641)  # see services/steps/network.bash
 _NLMSG_DONE = 3
 # See netdevice(7).
 _SIOCGIFNAME, _SIOCGIFFLAGS = 0x8910, 0x8913

@@ -19,11 +19,11 @@ from vastskyd.model.ids import NodeId
 from vastskyd.node.kernel_events import KernelEvents
 from vastskyd.node.transports import CREDENTIALS, HostInitiator
 from vastskyd.ports.host import DeviceActivity
+from vastskyd.services.target import ServedVolumes
+from vastskyd.services.units.systemd import Systemd
 from vastskyd.transports.iscsi.volume_target import IscsiVolumes
 from vastskyd.transports.nbd.use_servers import QemuUseServers
 from vastskyd.transports.queue_monitor import QueueMonitor
-from vastskyd.transports.served.target import ServedVolumes
-from vastskyd.transports.served.units.systemd import Systemd
 
 _NOBODY = NodeId("")
 _BOOT_ID = Path("/proc/sys/kernel/random/boot_id")

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from tests.cluster.apart.own_disk_fixtures import OTHERS, start
-from tests.transports.served.domain_fixtures import (
+from tests.services.domain_fixtures import (
     KRB5_CONF,
     MODIFY,
     PASSWORD,

@@ -6,7 +6,7 @@ import pytest
 
 from tests.objects.cluster.units import Site
 from tests.waiting import HANG_LIMIT_S
-from vastskyd.transports.served import objects
+from vastskyd.services import objects
 
 
 @pytest.fixture

@@ -29,7 +29,7 @@ from vastskyd.model.errors import DeviceError, NotFoundError
 from vastskyd.model.protocol.object_units import GATEWAY_LOADING_FILE
 from vastskyd.objects.index.database import now_ms
 from vastskyd.peers.store_ca import certify
-from vastskyd.transports.served import objects
+from vastskyd.services import objects
 
 pytestmark = pytest.mark.long
 

@@ -27,7 +27,7 @@ from vastskyd.model.cluster.objects.services import (
     TlsIdentity,
 )
 from vastskyd.model.protocol.object_units import ControlReply, UnitSettings
-from vastskyd.transports.served.objects import ObjectUnits
+from vastskyd.services.objects import ObjectUnits
 
 KEY = GatewayKey(id="admin", secret="admin-secret")
 # PostgreSQL refuses to run as root, and another user may be unable to read the source tree.

@@ -23,7 +23,7 @@ from tools.bench.objects.servers import Server, cpu_s
 from tools.bench.rounds import ratios
 from vastskyd.model.cluster.objects.services import GatewayKey
 from vastskyd.model.units import MIB
-from vastskyd.transports.served import objects
+from vastskyd.services import objects
 
 _REQUESTS_MAX = 160
 _BYTES_MAX = 32 * MIB

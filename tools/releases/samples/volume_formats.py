@@ -25,7 +25,7 @@ from vastskyd.peers import private_files
 from vastskyd.ports.crypt import CryptTable
 from vastskyd.ports.md import ParityGeometry
 from vastskyd.ports.volume_target import ServedVolume
-from vastskyd.transports.served import nfs, smb
+from vastskyd.services import nfs, smb
 
 from .text import pack, pack_directory, unpack
 

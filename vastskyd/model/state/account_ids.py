@@ -44,7 +44,7 @@ def _id(account: Account, *, is_user: bool) -> int:
 
 def _after_move(number: int, owner_before: int, owner_after: int) -> int:
     """Returns the id that a file gets. A head exchanges the owner's two ids, unless one is root's
-    (transports/served/owners.py)."""
+    (services/owners.py)."""
     if not (owner_before and owner_after):
         return number
     return {owner_before: owner_after, owner_after: owner_before}.get(number, number)

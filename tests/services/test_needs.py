@@ -1,0 +1,82 @@
+"""The checks of a standby head, with real files and accounts. tests/contract/ asks systemd too."""
+
+import os
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from vastskyd.kernel import subprocesses
+from vastskyd.model.errors import DeviceError
+from vastskyd.model.state.needs import Need, NeedKind, Unmet
+from vastskyd.services.needs import unmet
+
+UNIT = Need(kind=NeedKind.UNIT, name="db.service")
+
+
+def need(kind, name):
+    return Need(kind=NeedKind(kind), name=name)
+
+
+def starts(path, ignore="no"):
+    return f"ExecStart={{ path={path} ; argv[]={path} -f ; ignore_errors={ignore} ; pid=0 }}\n"
+
+
+@pytest.fixture
+def root(tmp_path):
+    modules = tmp_path / "usr/lib/modules" / os.uname().release
+    for directory in (modules, tmp_path / "usr/bin", tmp_path / "opt"):
+        directory.mkdir(parents=True)
+    (modules / "modules.dep").write_text("kernel/drivers/net/veth.ko.xz:\n")
+    (tmp_path / "usr/bin/db").touch()
+    for link, target in (("bin", "usr/bin"), ("opt/db", "/srv/vastsky/db"), ("opt/loop", "loop")):
+        (tmp_path / link).symlink_to(target)
+    return tmp_path
+
+
+@pytest.mark.parametrize(
+    ("shown", "expected"),
+    [
+        ("LoadState=not-found", {}),
+        ("LoadState=masked", {"state": "masked"}),
+        ("LoadState=bad-setting", {"state": "bad-setting"}),
+        (starts("db") + starts("/bin/gone"), {"lacks": need("program", "/bin/gone")}),
+        (starts("gone"), {"lacks": need("program", "gone")}),
+        ("DynamicUser=no\nUser=no-such-user", {"lacks": need("user", "no-such-user")}),
+        (starts("/bin/db") + "User=root\nRootImage=\nLoadState=loaded", None),
+        (starts("/bin/gone", ignore="yes"), None),
+        (starts("/bin/gone") + "RootImage=/srv/db.raw", None),
+        (starts("/srv/vastsky/db/run") + starts("/opt/db/run") + starts("/home/db/run"), None),
+        (starts("/opt/loop"), None),
+        ("User=no-such-user\nDynamicUser=yes", None),
+        ("User=54321", None),
+    ],
+)
+async def test_units(root, shown, expected):
+    found = await unmet([UNIT], Mock(show=AsyncMock(return_value={UNIT.name: shown})), root)
+    assert found == ([] if expected is None else [Unmet(need=UNIT, **expected)])
+
+
+async def test_files_at_a_mount_point_are_not_missed(root):
+    systemd = Mock(show=AsyncMock(return_value={UNIT.name: starts("/opt/app/bin/run")}))
+    assert await unmet([UNIT], systemd, root) != []
+    assert await unmet([UNIT], systemd, root, ["/opt/app"]) == []
+
+
+async def test_the_rest_is_checked_while_systemd_does_not_answer(root):
+    absent = [need("user", "no-such-user"), need("program", "ip"), need("module", "ipvlan")]
+    present = [UNIT, need("user", "root"), need("program", "db"), need("module", "veth")]
+    systemd = Mock(show=AsyncMock(side_effect=DeviceError("timeout")))
+    assert await unmet(present + absent, systemd, root) == [Unmet(need=each) for each in absent]
+
+
+@pytest.mark.parametrize(("names", "missing"), [(["DB", "web"], ["web"]), (["hangs"], [])])
+async def test_accounts_of_a_directory_service(root, monkeypatch, names, missing):
+    async def getent(argv, *_, **__):
+        if "hangs" in argv:
+            raise DeviceError("timeout")
+        return subprocesses.Outcome(argv, 2 * ("web" in argv), "db:x:1\n" * ("DB" in argv), "")
+
+    monkeypatch.setattr(subprocesses, "run", getent)
+    needs = [need("user", each) for each in names]
+    found = await unmet(needs, Mock(show=AsyncMock(return_value={})), root)
+    assert [each.need.name for each in found] == missing

@@ -1,0 +1,1 @@
+"""Serves volumes on a head: their mounts, units, addresses, shares and object stores."""

@@ -1,0 +1,21 @@
+"""Lists the TCP clients of a network namespace."""
+
+from pathlib import Path
+
+from vastskyd.services.tcp_table import ESTABLISHED, LISTEN, address_text, sockets
+
+_TABLE_MAX_BYTES = 1024 * 1024
+
+
+def of_process(pid: int, proc: Path = Path("/proc"), ip: str = "") -> tuple[str, ...]:
+    """Returns the peers of the listening ports in the process's namespace; none if it has ended.
+    `ip` selects the connections to one local address."""
+    found = list(sockets(f"{proc}/{pid}", (ESTABLISHED, LISTEN), _TABLE_MAX_BYTES))
+    listening = {each.local_port for state, each in found if state == LISTEN}
+    remote = {
+        address_text(each.remote)
+        for state, each in found
+        if state == ESTABLISHED and each.local_port in listening and each.remote != each.local
+        if not ip or address_text(each.local) == ip
+    }
+    return tuple(sorted(remote))

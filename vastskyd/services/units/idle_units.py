@@ -1,0 +1,58 @@
+"""Detects a service whose units are active although none of its programs runs.
+
+A unit without a process is not enough: it may have started a container or a guest through a daemon.
+"""
+
+import re
+import shlex
+from collections.abc import Mapping
+from pathlib import Path
+
+from vastskyd.ports.volume_target import ServedVolume
+from vastskyd.services import plan
+from vastskyd.services.tcp_table import has_listener
+from vastskyd.services.units.polled_units import PolledUnits
+from vastskyd.services.units.systemd import Systemd, UnitState
+
+_RELATIONS = ("ConsistsOf", "BoundBy", "Wants", "Requires", "Upholds")
+_PROPERTIES = ",".join(("ExecStartPre,ExecStart,ExecStartPost,ExecStop,ExecStopPost", *_RELATIONS))
+_PROGRAM = re.compile(r"^Exec\w+=\{ path=(?:\S*/)?(\S+) ;", re.MULTILINE)
+_MEMBER = re.compile(r"(?!vastsky-|systemd-).+\.(service|socket|timer|path)")
+
+
+async def problem(
+    volume: ServedVolume,
+    states: Mapping[str, UnitState],
+    systemd: Systemd | PolledUnits,
+    proc: Path,
+) -> str:
+    units = volume.serving.units
+    if not units or not all(states[each].exited for each in units):
+        return ""
+    pids = [states[each].pid for each in plan.in_namespace(volume)]
+    if any(has_listener(f"{proc}/{pid}") for pid in pids):
+        return ""
+    for name, shown in (await systemd.show(units, _PROPERTIES)).items():
+        if set(_PROGRAM.findall(shown)) != {"true"}:
+            continue
+        # With an address, a running member proves nothing: it is outside the namespace, or it may
+        # be the host's own instance.
+        members = [] if volume.serving.address else _members(shown)
+        if not any(each.running for each in (await systemd.states(members)).values()):
+            return (
+                f"{name} only groups other units, and runs no program; use --unit with the"
+                " server's own unit, which is usually an instance of a template"
+            )
+    if pids:
+        return (
+            f"nothing answers at {volume.serving.ip}, because no process of {', '.join(units)}"
+            " runs; if a daemon such as Docker runs the service, use --host-network"
+        )
+    return ""
+
+
+def _members(shown: str) -> list[str]:
+    """systemctl quotes a name that contains a backslash."""
+    values = dict(line.partition("=")[::2] for line in shown.splitlines())
+    names = {name for each in _RELATIONS for name in shlex.split(values.get(each, ""))}
+    return sorted(filter(_MEMBER.fullmatch, names))

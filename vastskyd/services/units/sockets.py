@@ -1,0 +1,14 @@
+"""Finds the sockets that activate a user's units."""
+
+from collections.abc import Sequence
+
+from vastskyd.services.units.systemd import Systemd
+
+
+async def of_units(units: Sequence[str], systemd: Systemd) -> tuple[str, ...]:
+    """Returns the socket units that must stop together with these units. Otherwise a client's
+    connection would cancel the stop, or start the unit again without its volume."""
+    shown = await systemd.show(units, "TriggeredBy")
+    lines = (line.partition("=") for text in shown.values() for line in text.splitlines())
+    triggers = (each for name, _, value in lines if name == "TriggeredBy" for each in value.split())
+    return tuple(each for each in triggers if each.endswith(".socket"))

@@ -1,0 +1,161 @@
+"""Starts, stops and inspects units with systemctl."""
+
+import asyncio
+import re
+from collections.abc import Sequence
+from pathlib import Path
+
+import msgspec
+
+from vastskyd.kernel import subprocesses
+from vastskyd.model.errors import DeviceError, LateError
+from vastskyd.services.units import unit_properties
+
+# systemd continues a job that takes longer, such as a file system check. The next attempt waits
+# for the same job.
+_JOB_TIMEOUT_S = 900.0
+_QUERY_TIMEOUT_S = 60.0
+_INSIDE_S = 15
+_INSIDE_MAX_BYTES = 32 << 20  # smbstatus prints more than 1 kB for each open file
+_OF_UNIT = (
+    "LoadState",
+    "ActiveState",
+    "SubState",
+    "ConditionResult",
+    "ConditionTimestampMonotonic",
+)
+_OF_SERVICE = ("Result", "MainPID", "NRestarts", "ControlGroup", "TasksCurrent", "Type")
+_PROPERTIES = ",".join((*_OF_UNIT, *_OF_SERVICE))
+_QUALIFIED = (*(("Unit", each) for each in _OF_UNIT), *(("Service", each) for each in _OF_SERVICE))
+
+
+class UnitState(msgspec.Struct, frozen=True):
+    """Both `running` and `failure` are false while a unit starts, and after it was stopped."""
+
+    running: bool = False
+    failure: str = ""
+    pid: int = 0
+    starting: bool = False
+    restarts: int = 0
+    exited: bool = False
+    """Whether it counts as running without having a process."""
+    cleaning_up: bool = False
+    """Whether its `ExecStopPost=` runs."""
+    result: str = ""
+    """How it has failed, such as `watchdog`. systemd forgets this when it starts the unit again."""
+    skipped: bool = False
+    """Whether a condition was not met at its last start."""
+    oneshot: bool = False
+    """Set only if it was skipped."""
+
+
+class Systemd:
+    def __init__(self, socket: Path = unit_properties.SOCKET) -> None:
+        self._socket = socket
+
+    async def job(self, verb: str, units: Sequence[str], extra_s: float = 0.0) -> None:
+        """Starts, reloads or stops the units and waits. Raises DeviceError if one fails, and
+        LateError if systemd is still working on one."""
+        if units:
+            ok = (0, 5) if verb == "stop" else (0,)  # 5: no such unit
+            command = ("systemctl", verb, "--", *units)
+            clock, timeout_s = asyncio.get_running_loop().time, _JOB_TIMEOUT_S + extra_s
+            deadline_s = clock() + timeout_s
+            try:
+                await subprocesses.run(command, timeout_s, ok=ok)
+            except DeviceError as error:
+                if clock() < deadline_s:
+                    raise
+                raise LateError(f"{error.message}; systemd continues the job") from error
+
+    async def kill(self, units: Sequence[str]) -> None:
+        """Kills the units' processes so that they are not restarted, without waiting for them."""
+        if units:
+            for words in (("stop", "--no-block"), ("kill", "--signal=KILL")):
+                command = ("systemctl", *words, "--", *units)
+                await subprocesses.run(command, _QUERY_TIMEOUT_S, ok=(0, 1, 5))  # 1: no process
+
+    async def reset_failed(self, units: Sequence[str]) -> None:
+        """Resets the units' failed states and start limits."""
+        if units:
+            command = ("systemctl", "reset-failed", "--", *units)
+            await subprocesses.run(command, _QUERY_TIMEOUT_S, ok=(0, 1))  # 1: not loaded
+
+    async def run(self, command: Sequence[str]) -> None:
+        """Runs a command outside vastskyd's sandbox. env(1) selects the units' SELinux domain."""
+        await subprocesses.run((*subprocesses.BY_SYSTEMD, "--", "env", *command), _QUERY_TIMEOUT_S)
+
+    async def run_in(self, unit: str, command: Sequence[str]) -> str:
+        """Returns the output of a command that sees the unit's files and network. It has almost no
+        privileges, because the unit can prepare what it reads."""
+        pid = (await self.states([unit]))[unit].pid
+        if not pid:
+            raise DeviceError(f"{unit} does not run", hint=f"`journalctl -u {unit}` has its log")
+        limit = f"--property=RuntimeMaxSec={_INSIDE_S}"
+        words = subprocesses.piped(*inside(pid), *command, options=[limit])
+        done = await subprocesses.run(words, _QUERY_TIMEOUT_S, output_max_bytes=_INSIDE_MAX_BYTES)
+        return done.output
+
+    async def unmet_conditions(self, unit: str) -> list[str]:
+        """Only `status` prints them (print_status_info in src/systemctl/systemctl-show.c)."""
+        command = ("systemctl", "status", "--lines=0", "--full", "--", unit)
+        done = await subprocesses.run(command, _QUERY_TIMEOUT_S, ok=(0, 3, 4))  # 3: inactive
+        return re.findall(r"(Condition\w+=.*) was not met", done.output)
+
+    async def states(self, units: Sequence[str]) -> dict[str, UnitState]:
+        shown = await self.show(units, _PROPERTIES)
+        return {unit: unit_state(text) for unit, text in shown.items()}
+
+    async def peek(self, units: Sequence[str]) -> dict[str, UnitState] | None:
+        """Like `states`, but starts no process. Returns None if that fails, as it does for units
+        other than services. The state of a unit that is just changing can be inconsistent."""
+        if (found := await unit_properties.read(self._socket, units, _QUALIFIED)) is None:
+            return None
+        return {unit: unit_state(_as_shown(values)) for unit, values in found.items()}
+
+    async def show(self, units: Sequence[str], properties: str) -> dict[str, str]:
+        """Returns the lines NAME=VALUE of each unit."""
+        if not units:
+            return {}
+        # With `Id`, every unit has at least one line, and an empty line separates it from the next.
+        command = ("systemctl", "show", f"--property=Id,{properties}", "--", *units)
+        output = (await subprocesses.run(command, _QUERY_TIMEOUT_S)).output
+        blocks = [output] if len(units) == 1 else output.split("\n\n")
+        if len(blocks) == len(units):
+            return dict(zip(units, blocks, strict=True))
+        # A command contains an empty line, and what follows it can look like any unit.
+        first, second = units[: len(units) // 2], units[len(units) // 2 :]
+        return await self.show(first, properties) | await self.show(second, properties)
+
+
+def _as_shown(values: dict[str, object]) -> str:
+    words = {k: ("yes" if v else "no") if isinstance(v, bool) else v for k, v in values.items()}
+    return "\n".join(f"{name}={word}" for name, word in words.items())
+
+
+def inside(pid: int) -> tuple[str, ...]:
+    enter = ("nsenter", f"--target={pid}", "--mount", "--net", "--root", "--wd")
+    return (*enter, "setpriv", "--no-new-privs", "--bounding-set=-all,+kill,+setuid,+setgid")
+
+
+def unit_state(shown: str) -> UnitState:
+    values = dict(line.partition("=")[::2] for line in shown.splitlines())
+    state, result = values.get("ActiveState"), values.get("Result")
+    pid, restarts = (int(values.get(each, 0)) for each in ("MainPID", "NRestarts"))
+    if state in ("active", "reloading"):
+        is_empty = values.get("ControlGroup") == "" or values.get("TasksCurrent") == "0"
+        exited = is_empty and values.get("SubState") == "exited"
+        return UnitState(running=True, pid=pid, restarts=restarts, exited=exited)
+    if (load := values.get("LoadState")) != "loaded":
+        return UnitState(failure="does not exist" if load == "not-found" else f"is {load}")
+    ended = UnitState(restarts=restarts, result="" if result == "success" else result or "")
+    if state == "failed":
+        return msgspec.structs.replace(ended, failure=f"has failed ({result})")
+    if values.get("SubState", "").startswith("auto-restart"):
+        return msgspec.structs.replace(ended, failure=f"is restarting ({result})")
+    is_checked = values.get("ConditionTimestampMonotonic", "0") != "0"
+    if state == "inactive" and is_checked and values.get("ConditionResult") == "no":
+        return msgspec.structs.replace(ended, skipped=True, oneshot=values.get("Type") == "oneshot")
+    starting = state in ("activating", "deactivating")
+    cleaning_up = values.get("SubState") == "stop-post"
+    return msgspec.structs.replace(ended, starting=starting, cleaning_up=cleaning_up)
