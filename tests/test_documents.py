@@ -22,15 +22,7 @@ INDEX = TOP / "docs/index.md"
 PAGES = sorted([*TOP.glob("*.md"), *(TOP / "docs").rglob("*.md")])
 GUIDE = sorted((TOP / "docs/guide").glob("*.md"))
 ON_PROBLEMS = ("guide/troubleshooting.md", "guide/monitoring.md")
-# The upgrade guide, and the descriptions of formats.
-ON_RELEASES = (
-    "guide/upgrading.md",
-    "internals/backups.md",
-    "internals/objects.md",
-    "internals/on-disk.md",
-    "internals/protocol.md",
-    "reference/volume-stream.md",
-)
+ON_RELEASES = ("guide/upgrading.md", "internals/formats.md")
 UNITS = sorted((TOP / "units").iterdir())
 MANUALS = {page.name.removesuffix(".md") for page in (TOP / "docs/man").glob("*.md")}
 # Paths in documents are relative to the top, or to the package.
@@ -225,14 +217,14 @@ def test_lvm_filter_rejects_all_mapped_devices_except_volumes() -> None:
 
 
 def test_disk_format_lists_every_member() -> None:
-    cells = re.findall(r"^\|(.+?)\|", (TOP / "docs/internals/on-disk.md").read_text(), re.M)
+    cells = re.findall(r"^\|(.+?)\|", (TOP / "docs/internals/formats.md").read_text(), re.M)
     documented = set(re.findall(r"`(\w+)`", "".join(cells)))
     for record in (DiskDescription, ExtentRecord, VolumeSettings):
         assert set(record.__struct_encode_fields__) <= documented
 
 
 def test_protocol_lists_every_method_between_hosts() -> None:
-    rows = re.findall(r"^\|.+", (TOP / "docs/internals/protocol.md").read_text(), re.M)
+    rows = re.findall(r"^\|.+", (TOP / "docs/internals/formats.md").read_text(), re.M)
     methods = {
         method
         for method, request in peer_requests.BY_METHOD.items()

@@ -39,7 +39,7 @@ LEG = LegLocation(
 def sealed(
     body: bytes, version: int = disk_metadata_codec.FORMAT_VERSION, magic: bytes = MAGIC
 ) -> bytes:
-    """Returns a slot with any content and a valid checksum (docs/internals/on-disk.md)."""
+    """Returns a slot with any content and a valid checksum (docs/internals/formats.md)."""
     fields = magic + struct.pack("<IIQ", version, len(body), 7)
     rest = body + bytes(-(56 + len(body)) % 4096)
     return fields + hashlib.blake2b(fields + rest, digest_size=32).digest() + rest

@@ -1,1 +1,1 @@
-"""Backs volumes up to restic repositories. docs/internals/backups.md describes the format."""
+"""Backs volumes up to restic repositories. docs/internals/formats.md describes the format."""

@@ -1,4 +1,4 @@
-"""Writes and reads the volume export format, which docs/reference/volume-stream.md specifies.
+"""Writes and reads the volume export format, which docs/internals/formats.md specifies.
 
 Each part is followed by a checksum of the entire stream up to that point, so a modified, missing or
 reordered part is detected before it is used.

@@ -1,7 +1,7 @@
 """Stores the digests of a leg's logged sectors, in the part of its metadata that md does not use.
 
 The digests are written once, when the leg joins. Two blocks before them say which still count. See
-docs/internals/on-disk.md. Run these functions through kernel/call_client.py.
+docs/internals/formats.md. Run these functions through kernel/call_client.py.
 """
 
 import struct

@@ -1,4 +1,4 @@
-"""Finds volumes by their identity (docs/internals/backups.md#identity), and passes it on."""
+"""Finds volumes by their identity (docs/internals/formats.md#backups), and passes it on."""
 
 from msgspec.structs import replace
 

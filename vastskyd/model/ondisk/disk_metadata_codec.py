@@ -1,4 +1,4 @@
-"""Encodes and decodes the disk metadata in one slot (docs/internals/on-disk.md).
+"""Encodes and decodes the disk metadata in one slot (docs/internals/formats.md).
 
 The header's fields and the range that its checksum covers are the same in every format version, so
 metadata of a later version can be distinguished from damaged metadata.

@@ -1,4 +1,4 @@
-"""Defines the tables of the index. docs/internals/objects.md explains them."""
+"""Defines the tables of the index. docs/internals/formats.md explains them."""
 
 import secrets
 from collections.abc import Mapping

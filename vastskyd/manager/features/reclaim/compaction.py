@@ -1,4 +1,4 @@
-"""Compacts a volume by replacing it with its clone (docs/internals/on-disk.md#compaction)."""
+"""Compacts a volume by replacing it with its clone (docs/internals/safety.md)."""
 
 from collections.abc import Iterator
 
