@@ -71,7 +71,7 @@ def piped(*command: str, options: Sequence[str] = ()) -> tuple[str, ...]:
     streams, which must not be sockets. `options` are for systemd-run.
 
     No descriptor passes through the bus, because Fedora's SELinux policy forbids that. env(1) puts
-    the unit into vastskyd's domain; see docs/internals/packaging.md.
+    the unit into vastskyd's domain; see docs/internals/testing.md.
     """
     words = ("env", "sh", "-c", _CONNECT, "sh", *command)
     escaped = (word.replace("$", "$$") for word in words)  # systemd expands variables

@@ -4,7 +4,7 @@
 # release that started a step also stops it. Every step can be repeated. They are not written in
 # Python because clients wait for them, one after the other, during a failover. For the same reason
 # they prefer builtins.
-# Coreutils may be the Rust implementation: see docs/internals/packaging.md.
+# Coreutils may be the Rust implementation: see docs/internals/testing.md.
 set -euo pipefail
 shopt -s nullglob
 export PATH=/usr/sbin:/usr/bin:/sbin:/bin LC_ALL=C
