@@ -25,7 +25,7 @@ def status(poll: str) -> ServiceStatus:
     for unit, text in zip("ab", poll.split("+"), strict=False):
         state, _, count = text.partition(":")
         shown = f"LoadState=loaded {STATES[state]} NRestarts={count or 0}"
-        states[unit] = unit_state(shown.replace(" ", "\n"))
+        states[unit] = unit_state(dict(each.split("=") for each in shown.split()))
     ready = all(each.running for each in states.values())
     return ServiceStatus(ready=ready, interruptions=interruptions(states))
 

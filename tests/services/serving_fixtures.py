@@ -11,6 +11,7 @@ from vastskyd.ports.volume_target import ServedVolume
 from vastskyd.services.directory import SettingsDirectory
 from vastskyd.services.target import ServedVolumes
 from vastskyd.services.units.systemd import UnitState
+from vastskyd.services.units.unit_settings import UnitSettings
 
 ID = "0123456789abcdef01234567"
 BOTH = Share(nfs=(NfsNetwork(network="192.0.2.0/24"),), smb=True)
@@ -24,6 +25,15 @@ MARKERS = {"mount": "mounted", "address": "announced"}
 
 def short(unit):
     return unit.removeprefix("vastsky-").removesuffix(".service").removesuffix(f"@{ID}")
+
+
+def command(path, *, optional=False):
+    """Returns an entry of a property such as ExecStart."""
+    return path, [path], optional, 0, 0, 0, 0, 0, 0, 0
+
+
+def properties(words):
+    return dict(each.split("=") for each in words.split())
 
 
 class Host:
@@ -80,7 +90,10 @@ class Host:
         return await self.states(units)
 
     async def show(self, units, properties):
-        return dict.fromkeys(units, "")
+        return {each: {} for each in units}
+
+    async def settings(self, units):
+        return dict.fromkeys(units, UnitSettings({}))
 
     async def run(self, command):
         self.log.append(command[-1])

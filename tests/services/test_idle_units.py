@@ -1,17 +1,18 @@
-"""Units that have no process of their own, as `systemctl show` describes them."""
+"""Units that have no process of their own."""
 
 import pytest
 from msgspec.structs import replace
 
-from tests.services.serving_fixtures import ID, ON_HOST, SERVICE, Host
+from tests.services.serving_fixtures import ID, ON_HOST, SERVICE, Host, command, properties
 from vastskyd.services.units.systemd import unit_state
+from vastskyd.services.units.unit_settings import UnitSettings
 
 PLAIN = replace(SERVICE, serving=replace(SERVICE.serving, address=""))
-EXITED = "ActiveState=active\nSubState=exited\nControlGroup=\nTasksCurrent=[not set]\n"
-GROUP = f"{EXITED}ExecStart={{ path=/bin/true ; argv[]=/bin/true }}\nWants=db@main.service\n"
-COMPOSE = f"{EXITED}ExecStart={{ path=docker ; argv[]=docker compose up -d }}\n"
-STOP_HOOK = f"{GROUP}ExecStop={{ path=/opt/drain ; argv[]=/opt/drain }}\n"
-FORKED = f"{COMPOSE}ControlGroup=/system.slice/db.service\nTasksCurrent=2\n"
+EXITED = properties("ActiveState=active SubState=exited ControlGroup=")
+GROUP = EXITED | {"ExecStart": [command("/bin/true")], "Wants": ["db@main.service"]}
+COMPOSE = EXITED | {"ExecStart": [command("docker")]}
+STOP_HOOK = GROUP | {"ExecStop": [command("/opt/drain")]}
+FORKED = COMPOSE | properties("ControlGroup=/system.slice/db.service TasksCurrent=2")
 
 
 class HostWithUnit(Host):
@@ -19,8 +20,8 @@ class HostWithUnit(Host):
         super().__init__(root)
         self.shown = shown
 
-    async def show(self, units, properties):
-        return dict.fromkeys(units, self.shown)
+    async def settings(self, units):
+        return dict.fromkeys(units, UnitSettings.of(self.shown))
 
     async def states(self, units):
         own = {each: unit_state(self.shown) for each in units if each == "db.service"}
@@ -52,13 +53,12 @@ def test_only_units_that_can_serve_nobody_are_reported(tmp_path, volume, shown, 
     ("shown", "member"),
     [
         ("db@main.service", "db@main"),
-        (r'"db@a\\x2db.service"', r"db@a\x2db"),
         ("db.socket", "db.socket"),
         ("dump.timer", "dump.timer"),
     ],
 )
 def test_a_running_member_excuses_a_group_only_without_an_address(tmp_path, shown, member):
-    host = HostWithUnit(tmp_path, GROUP.replace("db@main.service", shown))
+    host = HostWithUnit(tmp_path, GROUP | {"Wants": [shown]})
     host.running.add(member)
     assert not host.do("serve", PLAIN)
     assert host.do("serve", ON_HOST)
@@ -75,6 +75,6 @@ def test_a_fenced_head_lets_a_killed_unit_stop_its_containers(tmp_path):
     host = HostWithUnit(tmp_path, COMPOSE)
     host.do("serve", ON_HOST)
     for phase, is_killed in (("stop-post", True), ("stop", True), ("stop-post", False)):
-        host.shown = f"LoadState=loaded\nActiveState=deactivating\nSubState={phase}"
+        host.shown = properties(f"LoadState=loaded ActiveState=deactivating SubState={phase}")
         host.do("disconnect", ID)
         assert ("kill db" in host.log) == is_killed

@@ -1,14 +1,16 @@
-"""The checks of a standby head, with real files and accounts. tests/contract/ asks systemd too."""
+"""The checks of a standby head, with real files and accounts. tests/stories/ asks systemd too."""
 
 import os
 from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from tests.services.serving_fixtures import command
 from vastskyd.kernel import subprocesses
 from vastskyd.model.errors import DeviceError
 from vastskyd.model.state.needs import Need, NeedKind, Unmet
 from vastskyd.services.needs import unmet
+from vastskyd.services.units.unit_settings import UnitSettings
 
 UNIT = Need(kind=NeedKind.UNIT, name="db.service")
 
@@ -17,8 +19,12 @@ def need(kind, name):
     return Need(kind=NeedKind(kind), name=name)
 
 
-def starts(path, ignore="no"):
-    return f"ExecStart={{ path={path} ; argv[]={path} -f ; ignore_errors={ignore} ; pid=0 }}\n"
+def starts(*paths, optional=False):
+    return {"ExecStart": [command(each, optional=optional) for each in paths]}
+
+
+def systemd_with(values):
+    return Mock(settings=AsyncMock(return_value={UNIT.name: UnitSettings.of(values)}))
 
 
 @pytest.fixture
@@ -36,28 +42,28 @@ def root(tmp_path):
 @pytest.mark.parametrize(
     ("shown", "expected"),
     [
-        ("LoadState=not-found", {}),
-        ("LoadState=masked", {"state": "masked"}),
-        ("LoadState=bad-setting", {"state": "bad-setting"}),
-        (starts("db") + starts("/bin/gone"), {"lacks": need("program", "/bin/gone")}),
+        ({"LoadState": "not-found"}, {}),
+        ({"LoadState": "masked"}, {"state": "masked"}),
+        ({"LoadState": "bad-setting"}, {"state": "bad-setting"}),
+        (starts("db", "/bin/gone"), {"lacks": need("program", "/bin/gone")}),
         (starts("gone"), {"lacks": need("program", "gone")}),
-        ("DynamicUser=no\nUser=no-such-user", {"lacks": need("user", "no-such-user")}),
-        (starts("/bin/db") + "User=root\nRootImage=\nLoadState=loaded", None),
-        (starts("/bin/gone", ignore="yes"), None),
-        (starts("/bin/gone") + "RootImage=/srv/db.raw", None),
-        (starts("/srv/vastsky/db/run") + starts("/opt/db/run") + starts("/home/db/run"), None),
+        ({"DynamicUser": False, "User": "no-such-user"}, {"lacks": need("user", "no-such-user")}),
+        (starts("/bin/db") | {"User": "root", "RootImage": "", "LoadState": "loaded"}, None),
+        (starts("/bin/gone", optional=True), None),
+        (starts("/bin/gone") | {"RootImage": "/srv/db.raw"}, None),
+        (starts("/srv/vastsky/db/run", "/opt/db/run", "/home/db/run"), None),
         (starts("/opt/loop"), None),
-        ("User=no-such-user\nDynamicUser=yes", None),
-        ("User=54321", None),
+        ({"DynamicUser": True, "User": "no-such-user"}, None),
+        ({"User": "54321"}, None),
     ],
 )
 async def test_units(root, shown, expected):
-    found = await unmet([UNIT], Mock(show=AsyncMock(return_value={UNIT.name: shown})), root)
+    found = await unmet([UNIT], systemd_with(shown), root)
     assert found == ([] if expected is None else [Unmet(need=UNIT, **expected)])
 
 
 async def test_files_at_a_mount_point_are_not_missed(root):
-    systemd = Mock(show=AsyncMock(return_value={UNIT.name: starts("/opt/app/bin/run")}))
+    systemd = systemd_with(starts("/opt/app/bin/run"))
     assert await unmet([UNIT], systemd, root) != []
     assert await unmet([UNIT], systemd, root, ["/opt/app"]) == []
 
@@ -65,7 +71,7 @@ async def test_files_at_a_mount_point_are_not_missed(root):
 async def test_the_rest_is_checked_while_systemd_does_not_answer(root):
     absent = [need("user", "no-such-user"), need("program", "ip"), need("module", "ipvlan")]
     present = [UNIT, need("user", "root"), need("program", "db"), need("module", "veth")]
-    systemd = Mock(show=AsyncMock(side_effect=DeviceError("timeout")))
+    systemd = Mock(settings=AsyncMock(side_effect=DeviceError("timeout")))
     assert await unmet(present + absent, systemd, root) == [Unmet(need=each) for each in absent]
 
 
@@ -78,5 +84,5 @@ async def test_accounts_of_a_directory_service(root, monkeypatch, names, missing
 
     monkeypatch.setattr(subprocesses, "run", getent)
     needs = [need("user", each) for each in names]
-    found = await unmet(needs, Mock(show=AsyncMock(return_value={})), root)
+    found = await unmet(needs, Mock(settings=AsyncMock(return_value={})), root)
     assert [each.need.name for each in found] == missing

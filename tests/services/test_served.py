@@ -12,7 +12,17 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from tests.model.join_fixtures import TEXT
-from tests.services.serving_fixtures import BOTH, ID, ISCSI, ON_HOST, SERVICE, SHARE, Host, short
+from tests.services.serving_fixtures import (
+    BOTH,
+    ID,
+    ISCSI,
+    ON_HOST,
+    SERVICE,
+    SHARE,
+    Host,
+    properties,
+    short,
+)
 from vastskyd.model.cluster.serving import Domain, Mount, NfsNetwork, Share
 from vastskyd.model.errors import BusyError, DeviceError, InvalidError
 from vastskyd.model.join_file import secret_of
@@ -405,6 +415,7 @@ def test_the_steps_use_only_variables_that_are_set(tmp_path):
     ("shown", "expected"),
     [
         ("ActiveState=reloading MainPID=7", UnitState(True, pid=7)),
+        ("ActiveState=refreshing MainPID=7", UnitState(True, pid=7)),
         ("ActiveState=activating SubState=start", UnitState(starting=True)),
         ("ActiveState=active MainPID=7 NRestarts=2", UnitState(True, pid=7, restarts=2)),
         ("ActiveState=activating Result=success NRestarts=1", UnitState(starting=True, restarts=1)),
@@ -422,7 +433,7 @@ def test_the_steps_use_only_variables_that_are_set(tmp_path):
     ],
 )
 def test_unit_states(shown, expected):
-    assert unit_state(f"LoadState=loaded {shown}".replace(" ", "\n")) == expected
+    assert unit_state(properties(f"LoadState=loaded {shown}")) == expected
 
 
 def test_clients_are_the_peers_of_listening_ports(tmp_path):

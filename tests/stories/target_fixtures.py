@@ -73,9 +73,16 @@ class HeadSystemd(Systemd):
         super().__init__(head.path(RELAY))
 
     async def peek(self, units):
-        """The simulation's loop has no sockets. Like a command, this takes no virtual time."""
-        with ThreadPoolExecutor(1) as thread:
-            return thread.submit(asyncio.run, super().peek(units)).result()
+        return _in_real_loop(super().peek(units))
+
+    async def settings(self, units):
+        return _in_real_loop(super().settings(units))
+
+
+def _in_real_loop(call):
+    """The simulation's loop has no sockets. Like a command, this takes no virtual time."""
+    with ThreadPoolExecutor(1) as thread:
+        return thread.submit(asyncio.run, call).result()
 
 
 class Images:

@@ -53,11 +53,11 @@ async def test_idle_service_starts_no_process(site: Site, monkeypatch: pytest.Mo
 
 
 @story
-async def test_unit_without_a_process_costs_one_process_a_minute(
+async def test_unit_without_a_process_costs_no_process(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await serve(site, "Type=oneshot", "ExecStart=echo")
-    assert await processes_of_a_minute(monkeypatch) == [("systemctl", "show")]
+    assert await processes_of_a_minute(monkeypatch) == []
 
 
 @pytest.mark.parametrize("kind", long_except(["simple", "oneshot"], "oneshot"))

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.stories.head_fixtures import Head
+from tests.stories.head_fixtures import RELAY, Head
 from tests.stories.target_fixtures import on_head, run_on_head
 from vastskyd.kernel import subprocesses
 from vastskyd.model.state.needs import Account, Need, NeedKind
@@ -24,6 +24,8 @@ BROKEN = {
     r"ExecStartPost=/opt/absent 'first\n\nsecond'": "/opt/absent",
     "[Unit]\nAssertPathExists=/etc/absent/%I/db.conf": "/etc/absent/17/db/db.conf",
     "[Unit]\nConditionFileNotEmpty=/etc/absent": "/etc/absent",
+    "[Unit]\nConditionPathExists=%E/absent/%i.conf": "/etc/absent/17-db.conf",
+    "[Unit]\nAssertPathIsDirectory=\\\n/etc/continued": "/etc/continued",
 }
 SOUND = (
     "EnvironmentFile=-/etc/absent\nWorkingDirectory=-/opt/absent\nReadWritePaths=-/var/absent",
@@ -32,12 +34,13 @@ SOUND = (
     "DynamicUser=yes\nUser=absent\nGroup=absent",
     "User=4321\nGroup=4321",
     "StateDirectory=db/data\nWorkingDirectory=%S/db\nLogsDirectory=db\nReadWritePaths=/var/log/db",
+    "StateDirectory=db:linked\nWorkingDirectory=%S/linked",
     "RuntimeDirectory=db\nWorkingDirectory=/run/db",
     "ExecStartPre=+mkdir /var/absent\nReadWritePaths=/var/absent",
     "EnvironmentFile=/srv/vastsky/db/env\nWorkingDirectory=/var/lib/mysql/data",
     "[Unit]\nAssertPathExists=/etc/linked/db.conf\nAssertPathIsMountPoint=/var/absent",
     "[Unit]\nConditionPathExists=!/etc/absent\nConditionPathExists=|/etc/absent",
-    "[Unit]\nConditionPathExists=/etc/absent\nConditionHost=\nAssertPathExists=/etc/%H",
+    "[Unit]\nConditionPathExists=/etc/absent\nConditionHost=",
     r"ExecStartPre=echo 'text\n\nId=other.service\nLoadState=masked\nUser=absent'",
 )
 
@@ -61,8 +64,9 @@ def install(head: Head, settings: tuple[str, ...]) -> list[Need]:
 async def test_each_unit_gets_its_own_findings(head):
     settings = (*SOUND, *BROKEN)
     needs = install(head, settings)
+    systemd = Systemd(head.path(RELAY))
     head.sh("ln -s /var/lib/mysql/etc /etc/linked")
-    found = await on_head(head, unmet(needs, Systemd(), head.path("/"), ["/var/lib/mysql"]))
+    found = await on_head(head, unmet(needs, systemd, head.path("/"), ["/var/lib/mysql"]))
     lacking = [(settings[needs.index(e.need)], e.file or e.group or e.lacks.name) for e in found]
     assert sorted(lacking) == sorted(BROKEN.items())
 
@@ -72,7 +76,7 @@ async def test_the_ids_of_the_accounts_are_found(head):
     (unit,) = install(head, ("User=web\nGroup=logs\nSupplementaryGroups=absent",))
     head.add_accounts(db=4001, web=4002, logs=4003)
     needs = [unit, Need(kind=NeedKind.USER, name="db")]
-    assert await on_head(head, accounts(needs, Systemd())) == [
+    assert await on_head(head, accounts(needs, Systemd(head.path(RELAY)))) == [
         Account(name="db", uid=4001, gid=4001),
         Account(name="web", uid=4002, gid=4002, unit=unit.name),
         Account(name="logs", gid=4003, unit=unit.name),

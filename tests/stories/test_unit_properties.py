@@ -9,6 +9,7 @@ from tests.stories.head_fixtures import RELAY, Head, gate
 from tests.stories.target_fixtures import on_head, run_on_head
 from tests.waiting import HANG_LIMIT_S
 from vastskyd.kernel import subprocesses
+from vastskyd.model.errors import DeviceError
 from vastskyd.services.units import unit_properties
 from vastskyd.services.units.polled_units import INVOCATIONS, PolledUnits
 from vastskyd.services.units.systemd import Systemd
@@ -76,3 +77,16 @@ async def test_missing_answer_gives_no_state(tmp_path, monkeypatch, answer):
     async with await asyncio.start_unix_server(respond, "socket"):
         assert await systemd.peek(["db.service"]) is None
         await closed.wait()
+
+
+async def test_settings_of_many_units_arrive_among_signals(head):
+    """systemd announces each unit that it loads for the query, and unloads afterwards."""
+    head.install("db@.service", "[Service]\nUser=%i\nExecStart=sleep infinity")
+    users = {f"db@user{number}.service": [f"user{number}"] for number in range(100)}
+    found = await Systemd(head.path(RELAY)).settings(list(users))
+    assert {name: each.users() for name, each in found.items()} == users
+
+
+async def test_settings_are_not_guessed_without_systemd(tmp_path):
+    with pytest.raises(DeviceError, match=r"db\.service"):
+        await Systemd(tmp_path / "absent").settings(["db.service"])

@@ -12,7 +12,6 @@ from vastskyd.kernel import modules, subprocesses
 from vastskyd.model.errors import DeviceError
 from vastskyd.model.mount_points import overlap
 from vastskyd.model.state.needs import Account, Need, NeedKind, Unmet
-from vastskyd.services.units import unit_settings
 from vastskyd.services.units.systemd import Systemd
 from vastskyd.services.units.unit_settings import UnitSettings
 
@@ -82,9 +81,7 @@ async def unmet(
 
 async def _units(names: list[str], systemd: Systemd) -> dict[str, UnitSettings]:
     with suppress(DeviceError):
-        shown = await systemd.show(names, unit_settings.PROPERTIES)
-        commands = await systemd.show(names, unit_settings.COMMAND_PROPERTIES)
-        return {name: UnitSettings(text, commands[name]) for name, text in shown.items()}
+        return await systemd.settings(names)
     return {}
 
 
@@ -92,7 +89,7 @@ def _of_unit(
     need: Need, unit: UnitSettings, users: set[str], groups: set[str], files: _HostFiles
 ) -> Iterator[Unmet]:
     """`users` and `groups` are the missing ones."""
-    state = unit.value("LoadState")
+    state = unit.load_state
     if state == "not-found" or state in _UNUSABLE:
         yield Unmet(need=need, state="" if state == "not-found" else state)
         return
@@ -102,7 +99,7 @@ def _of_unit(
         yield Unmet(need=need, lacks=Need(kind=NeedKind.USER, name=name))
     for name in sorted(groups.intersection(unit.groups())):
         yield Unmet(need=need, group=name)
-    for path in unit.files(files.root):
+    for path in unit.files():
         if path not in unit.programs() and files.lacks(Path(path)):
             yield Unmet(need=need, file=path)
 
@@ -118,8 +115,7 @@ def _missing_files(needs: Sequence[Need], files: _HostFiles) -> set[Need]:
 async def accounts(needs: Sequence[Need], systemd: Systemd) -> list[Account]:
     """Returns the ids of the needed users, and of the needed units' users and groups."""
     with suppress(DeviceError):
-        shown = await systemd.show(_names(needs, NeedKind.UNIT), unit_settings.ACCOUNT_PROPERTIES)
-        if units := {name: UnitSettings(text) for name, text in shown.items()}:
+        if units := await systemd.settings(_names(needs, NeedKind.UNIT)):
             users = await _look_up("passwd", _users(needs, units.values()))
             groups = await _look_up("group", _groups(units.values()))
             return list(_accounts(_names(needs, NeedKind.USER), units, users, groups))

@@ -4,7 +4,6 @@ A unit without a process is not enough: it may have started a container or a gue
 """
 
 import re
-import shlex
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -14,9 +13,6 @@ from vastskyd.services.tcp_table import has_listener
 from vastskyd.services.units.polled_units import PolledUnits
 from vastskyd.services.units.systemd import Systemd, UnitState
 
-_RELATIONS = ("ConsistsOf", "BoundBy", "Wants", "Requires", "Upholds")
-_PROPERTIES = ",".join(("ExecStartPre,ExecStart,ExecStartPost,ExecStop,ExecStopPost", *_RELATIONS))
-_PROGRAM = re.compile(r"^Exec\w+=\{ path=(?:\S*/)?(\S+) ;", re.MULTILINE)
 _MEMBER = re.compile(r"(?!vastsky-|systemd-).+\.(service|socket|timer|path)")
 
 
@@ -32,12 +28,13 @@ async def problem(
     pids = [states[each].pid for each in plan.in_namespace(volume)]
     if any(has_listener(f"{proc}/{pid}") for pid in pids):
         return ""
-    for name, shown in (await systemd.show(units, _PROPERTIES)).items():
-        if set(_PROGRAM.findall(shown)) != {"true"}:
+    for name, settings in (await systemd.settings(units)).items():
+        if not settings.runs_only_true():
             continue
         # With an address, a running member proves nothing: it is outside the namespace, or it may
         # be the host's own instance.
-        members = [] if volume.serving.address else _members(shown)
+        related = [] if volume.serving.address else settings.related_units()
+        members = list(filter(_MEMBER.fullmatch, related))
         if not any(each.running for each in (await systemd.states(members)).values()):
             return (
                 f"{name} only groups other units, and runs no program; use --unit with the"
@@ -49,10 +46,3 @@ async def problem(
             " runs; if a daemon such as Docker runs the service, use --host-network"
         )
     return ""
-
-
-def _members(shown: str) -> list[str]:
-    """systemctl quotes a name that contains a backslash."""
-    values = dict(line.partition("=")[::2] for line in shown.splitlines())
-    names = {name for each in _RELATIONS for name in shlex.split(values.get(each, ""))}
-    return sorted(filter(_MEMBER.fullmatch, names))

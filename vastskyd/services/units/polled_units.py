@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from vastskyd.services.units.systemd import Systemd, UnitState
+from vastskyd.services.units.unit_settings import UnitSettings
 
 INVOCATIONS = Path("/run/systemd/units")
 # Only systemd knows that a unit is being stopped while its main process still runs. A user's unit
@@ -27,7 +28,7 @@ class _Known(NamedTuple):
 
 
 class _Settings(NamedTuple):
-    shown: dict[str, str]
+    settings: dict[str, UnitSettings]
     expiry_s: float
 
 
@@ -37,7 +38,7 @@ class PolledUnits:
         self._invocations = invocations
         self._proc = proc
         self._known: dict[str, _Known] = {}
-        self._settings: dict[tuple[tuple[str, ...], str], _Settings] = {}
+        self._settings: dict[tuple[str, ...], _Settings] = {}
 
     async def states(self, units: Sequence[str]) -> dict[str, UnitState]:
         """Runs systemctl for all of the units if any of them may have changed."""
@@ -59,20 +60,20 @@ class PolledUnits:
             return False
         return await self._systemd.peek(units) == {unit: states[unit] for unit in units}
 
-    async def show(self, units: Sequence[str], properties: str) -> dict[str, str]:
-        """Like `Systemd.show`, for properties that change only with the units' files."""
-        now_s, key = asyncio.get_running_loop().time(), (tuple(units), properties)
+    async def settings(self, units: Sequence[str]) -> dict[str, UnitSettings]:
+        """Like `Systemd.settings`, for properties that change only with the units' files."""
+        now_s, key = asyncio.get_running_loop().time(), tuple(units)
         if (found := self._settings.get(key)) is None or now_s >= found.expiry_s:
-            found = _Settings(await self._systemd.show(units, properties), now_s + REFRESH_S)
+            found = _Settings(await self._systemd.settings(units), now_s + REFRESH_S)
             self._settings = {k: e for k, e in self._settings.items() if now_s < e.expiry_s}
             self._settings[key] = found
-        return found.shown
+        return found.settings
 
     def forget(self, units: Sequence[str]) -> None:
         """Needed when the units' counters of restarts are reset, or their settings change."""
         for unit in units:
             self._known.pop(unit, None)
-        self._settings = {k: e for k, e in self._settings.items() if set(k[0]).isdisjoint(units)}
+        self._settings = {k: e for k, e in self._settings.items() if set(k).isdisjoint(units)}
 
     def _invocation(self, unit: str) -> str:
         try:

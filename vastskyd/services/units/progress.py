@@ -6,7 +6,7 @@ from vastskyd.ports.volume_target import Interruption, PendingStep, ServedVolume
 from vastskyd.services import plan
 from vastskyd.services.units.systemd import Systemd, UnitState
 
-_BUSY = ("activating", "deactivating", "reloading")
+_BUSY = ("activating", "deactivating", "reloading", "refreshing")
 
 
 def interruptions(states: Mapping[str, UnitState]) -> tuple[Interruption, ...]:
@@ -32,11 +32,7 @@ def undone(problem: str, *, disconnected: bool = False) -> ServiceStatus:
 
 async def pending(volume: ServedVolume, systemd: Systemd) -> PendingStep | None:
     """A unit whose job is only queued waits for another, which need not be one of the volume's."""
-    shown = await systemd.show(plan.units(volume), "ActiveState,Job")
-    units = {
-        name: dict(line.partition("=")[::2] for line in text.splitlines())
-        for name, text in shown.items()
-    }
+    units = await systemd.show(plan.units(volume), "ActiveState,Job")
     busy = [name for name, values in units.items() if values.get("ActiveState") in _BUSY]
     queued = [name for name, values in units.items() if values.get("Job")]
     if not (found := busy or queued):

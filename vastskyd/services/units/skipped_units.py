@@ -21,8 +21,9 @@ def excuse(units: Sequence[str], states: Mapping[str, UnitState]) -> dict[str, U
 
 async def check(units: Sequence[str], states: Mapping[str, UnitState], systemd: Systemd) -> None:
     """Raises DeviceError if a unit was skipped that is needed, or that expects another mount."""
-    for unit in (each for each in units if states[each].skipped):
-        unmet = await systemd.unmet_conditions(unit)
+    skipped = await systemd.settings([each for each in units if states[each].skipped])
+    for unit, settings in skipped.items():
+        unmet = settings.unmet_conditions()
         lacks_mount = any(each.startswith("ConditionPathIsMountPoint=/") for each in unmet)
         if lacks_mount or unit not in _optional(units, states):
             raise DeviceError(

@@ -9,6 +9,5 @@ async def of_units(units: Sequence[str], systemd: Systemd) -> tuple[str, ...]:
     """Returns the socket units that must stop together with these units. Otherwise a client's
     connection would cancel the stop, or start the unit again without its volume."""
     shown = await systemd.show(units, "TriggeredBy")
-    lines = (line.partition("=") for text in shown.values() for line in text.splitlines())
-    triggers = (each for name, _, value in lines if name == "TriggeredBy" for each in value.split())
+    triggers = (each for values in shown.values() for each in values.get("TriggeredBy", "").split())
     return tuple(each for each in triggers if each.endswith(".socket"))

@@ -1,8 +1,7 @@
-"""Starts, stops and inspects units with systemctl."""
+"""Starts, stops and inspects units. Nothing that fencing needs uses the message bus."""
 
 import asyncio
-import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 import msgspec
@@ -10,6 +9,7 @@ import msgspec
 from vastskyd.kernel import subprocesses
 from vastskyd.model.errors import DeviceError, LateError
 from vastskyd.services.units import unit_properties
+from vastskyd.services.units.unit_settings import UnitSettings
 
 # systemd continues a job that takes longer, such as a file system check. The next attempt waits
 # for the same job.
@@ -96,15 +96,16 @@ class Systemd:
         done = await subprocesses.run(words, _QUERY_TIMEOUT_S, output_max_bytes=_INSIDE_MAX_BYTES)
         return done.output
 
-    async def unmet_conditions(self, unit: str) -> list[str]:
-        """Only `status` prints them (print_status_info in src/systemctl/systemctl-show.c)."""
-        command = ("systemctl", "status", "--lines=0", "--full", "--", unit)
-        done = await subprocesses.run(command, _QUERY_TIMEOUT_S, ok=(0, 3, 4))  # 3: inactive
-        return re.findall(r"(Condition\w+=.*) was not met", done.output)
+    async def settings(self, units: Sequence[str]) -> dict[str, UnitSettings]:
+        if not units:
+            return {}
+        if (found := await unit_properties.read_all(self._socket, units, _QUERY_TIMEOUT_S)) is None:
+            raise DeviceError(f"systemd has not reported the settings of {', '.join(units)}")
+        return {unit: UnitSettings.of(values) for unit, values in found.items()}
 
     async def states(self, units: Sequence[str]) -> dict[str, UnitState]:
         shown = await self.show(units, _PROPERTIES)
-        return {unit: unit_state(text) for unit, text in shown.items()}
+        return {unit: unit_state(values) for unit, values in shown.items()}
 
     async def peek(self, units: Sequence[str]) -> dict[str, UnitState] | None:
         """Like `states`, but starts no process. Returns None if that fails, as it does for units
@@ -113,24 +114,24 @@ class Systemd:
             return None
         return {unit: unit_state(_as_shown(values)) for unit, values in found.items()}
 
-    async def show(self, units: Sequence[str], properties: str) -> dict[str, str]:
-        """Returns the lines NAME=VALUE of each unit."""
+    async def show(self, units: Sequence[str], properties: str) -> dict[str, dict[str, str]]:
+        """Returns properties that are words or numbers. Use `settings` for the others, whose text
+        is ambiguous."""
         if not units:
             return {}
         # With `Id`, every unit has at least one line, and an empty line separates it from the next.
         command = ("systemctl", "show", f"--property=Id,{properties}", "--", *units)
-        output = (await subprocesses.run(command, _QUERY_TIMEOUT_S)).output
-        blocks = [output] if len(units) == 1 else output.split("\n\n")
-        if len(blocks) == len(units):
-            return dict(zip(units, blocks, strict=True))
-        # A command contains an empty line, and what follows it can look like any unit.
-        first, second = units[: len(units) // 2], units[len(units) // 2 :]
-        return await self.show(first, properties) | await self.show(second, properties)
+        blocks = (await subprocesses.run(command, _QUERY_TIMEOUT_S)).output.split("\n\n")
+        if len(blocks) != len(units):
+            raise DeviceError(f"systemctl has not reported the states of {', '.join(units)}")
+        return {
+            unit: dict(line.partition("=")[::2] for line in block.splitlines())
+            for unit, block in zip(units, blocks, strict=True)
+        }
 
 
-def _as_shown(values: dict[str, object]) -> str:
-    words = {k: ("yes" if v else "no") if isinstance(v, bool) else v for k, v in values.items()}
-    return "\n".join(f"{name}={word}" for name, word in words.items())
+def _as_shown(values: unit_properties.Values) -> dict[str, str]:
+    return {k: ("yes" if v else "no") if isinstance(v, bool) else str(v) for k, v in values.items()}
 
 
 def inside(pid: int) -> tuple[str, ...]:
@@ -138,11 +139,10 @@ def inside(pid: int) -> tuple[str, ...]:
     return (*enter, "setpriv", "--no-new-privs", "--bounding-set=-all,+kill,+setuid,+setgid")
 
 
-def unit_state(shown: str) -> UnitState:
-    values = dict(line.partition("=")[::2] for line in shown.splitlines())
+def unit_state(values: Mapping[str, str]) -> UnitState:
     state, result = values.get("ActiveState"), values.get("Result")
     pid, restarts = (int(values.get(each, 0)) for each in ("MainPID", "NRestarts"))
-    if state in ("active", "reloading"):
+    if state in ("active", "reloading", "refreshing"):
         is_empty = values.get("ControlGroup") == "" or values.get("TasksCurrent") == "0"
         exited = is_empty and values.get("SubState") == "exited"
         return UnitState(running=True, pid=pid, restarts=restarts, exited=exited)

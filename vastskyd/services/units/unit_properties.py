@@ -1,4 +1,4 @@
-"""Reads a few properties of services from systemd, without starting a process.
+"""Reads typed properties of units from systemd, without starting a process.
 
 It uses the socket that root's systemctl uses, which needs no message bus. A connection ends with
 its query, because systemd sends it every signal, and closes it when it is re-executed.
@@ -6,40 +6,67 @@ its query, because systemd sends it every signal, and closes it when it is re-ex
 
 import asyncio
 import os
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from pathlib import Path
+from typing import Any
 
 SOCKET = Path("/run/systemd/private")
 _TIMEOUT_S = 1.0
-_RECEIVED_MAX_BYTES = 256 << 10  # including signals
 _NAME = "org.freedesktop.systemd1"
+_HEADER_BYTES = 16  # the fixed part of a message, whose second byte is its type
 
 Property = tuple[str, str]
 """The last part of an interface's name, such as `Unit`, and the name of a property."""
+Values = Mapping[str, Any]
+"""A unit's properties, with the types of org.freedesktop.systemd1(5)."""
 
 
 async def read(
     socket: Path, units: Sequence[str], properties: tuple[Property, ...]
-) -> dict[str, dict[str, object]] | None:
+) -> dict[str, Values] | None:
     """Returns each unit's values, or None if systemd does not give all of them in time. They are
     read one by one, so a unit can change in between."""
-    calls = [(unit, *each) for unit in units for each in properties]
+    calls = [[_get(unit, *each, n) for n, each in enumerate(properties, 1)] for unit in units]
+    if (replies := await _ask(socket, calls, _TIMEOUT_S)) is None:
+        return None
+    return {
+        unit: {name: value for (_, name), (_, value) in zip(properties, values, strict=True)}
+        for unit, values in zip(units, replies, strict=True)
+    }
+
+
+async def read_all(
+    socket: Path, units: Sequence[str], timeout_s: float
+) -> dict[str, Values] | None:
+    """Like `read`, for all properties. systemd loads an unused unit's files for every call."""
+    if (replies := await _ask(socket, [[_get_all(each)] for each in units], timeout_s)) is None:
+        return None
+    return {
+        unit: {name: value for name, (_, value) in values.items()}
+        for unit, (values,) in zip(units, replies, strict=True)
+    }
+
+
+async def _ask(
+    socket: Path, batches: list[list[bytes]], timeout_s: float
+) -> list[list[Any]] | None:
+    """Sends one batch of calls at a time, so that other tasks run between the replies. The serial
+    numbers of each batch begin with 1."""
+    replies = []
     try:
-        async with asyncio.timeout(_TIMEOUT_S):
+        async with asyncio.timeout(timeout_s):
             reader, writer = await asyncio.open_unix_connection(socket)
             try:
                 await _authenticate(reader, writer)
-                writer.write(b"".join(_get(*call, serial) for serial, call in enumerate(calls, 1)))
-                values = await _replies(reader, len(calls))
+                for calls in batches:
+                    writer.write(b"".join(calls))
+                    replies.append(await _replies(reader, len(calls)))
             finally:
                 writer.transport.abort()
-        found: dict[str, dict[str, object]] = {unit: {} for unit in units}
-        for serial, (unit, _, name) in enumerate(calls, 1):
-            found[unit][name] = values[serial]
-    except (OSError, ValueError, KeyError):
+    except (OSError, EOFError, ValueError, KeyError):
         return None
-    return found
+    return replies
 
 
 async def _authenticate(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -52,28 +79,37 @@ async def _authenticate(reader: asyncio.StreamReader, writer: asyncio.StreamWrit
 
 @lru_cache(maxsize=2048)
 def _get(unit: str, interface: str, name: str, serial: int) -> bytes:
-    from jeepney import DBusAddress, Properties  # noqa: PLC0415 - only for heads with services
+    return _call(unit, "Get", (f"{_NAME}.{interface}", name), serial)
+
+
+def _get_all(unit: str) -> bytes:
+    return _call(unit, "GetAll", ("",), 1)
+
+
+def _call(unit: str, method: str, arguments: tuple[str, ...], serial: int) -> bytes:
+    from jeepney import DBusAddress, new_method_call  # noqa: PLC0415 - only for heads with services
 
     label = "".join(
         chr(each) if bytes([each]).isalpha() else f"_{each:02x}" for each in unit.encode()
     )
-    address = DBusAddress(f"/org/freedesktop/systemd1/unit/{label}", _NAME, f"{_NAME}.{interface}")
-    return bytes(Properties(address).get(name).serialise(serial))
+    path = f"/org/freedesktop/systemd1/unit/{label}"
+    address = DBusAddress(path, _NAME, "org.freedesktop.DBus.Properties")
+    message = new_method_call(address, method, "s" * len(arguments), arguments)
+    return bytes(message.serialise(serial))
 
 
-async def _replies(reader: asyncio.StreamReader, count: int) -> dict[int, object]:
-    """Returns the values by the serial numbers of their calls."""
-    from jeepney import HeaderFields, MessageType, Parser  # noqa: PLC0415
+async def _replies(reader: asyncio.StreamReader, count: int) -> list[Any]:
+    """Returns the results in the order of their calls. It skips signals without decoding them,
+    because a failover causes thousands."""
+    from jeepney.low_level import HeaderFields, Message, MessageType, calc_msg_size  # noqa: PLC0415
 
-    parser, left_bytes = Parser(), _RECEIVED_MAX_BYTES
-    values: dict[int, object] = {}
+    values: dict[int, Any] = {}
     while len(values) < count:
-        if not (data := await reader.read(left_bytes)):
-            raise ConnectionAbortedError
-        left_bytes -= len(data)
-        for message in parser.feed(data):
-            if message.header.message_type is MessageType.error:
-                raise ValueError(message.body)
-            if message.header.message_type is MessageType.method_return:
-                _, values[message.header.fields[HeaderFields.reply_serial]] = message.body[0]
-    return values
+        data = await reader.readexactly(_HEADER_BYTES)
+        data += await reader.readexactly(calc_msg_size(data) - _HEADER_BYTES)
+        if data[1] == MessageType.error.value:
+            raise ValueError(Message.from_buffer(data).body)
+        if data[1] == MessageType.method_return.value:
+            message = Message.from_buffer(data)
+            values[message.header.fields[HeaderFields.reply_serial]] = message.body[0]
+    return [values[serial] for serial in range(1, count + 1)]

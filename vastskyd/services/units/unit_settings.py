@@ -1,14 +1,11 @@
 """Reads which programs, files and accounts a unit needs on its host (systemd.exec(5))."""
 
-import re
-import shlex
 from collections.abc import Iterator
-from contextlib import suppress
 from dataclasses import dataclass
-from pathlib import Path
-from typing import Final
+from typing import Any, Final, NamedTuple, Self
 
 from vastskyd.model.mount_points import overlap
+from vastskyd.services.units.unit_properties import Values
 
 # With one of these, a unit sees other files than the host.
 _OWN_FILES: Final = (
@@ -20,109 +17,124 @@ _SANDBOX_PATHS: Final = (
 )  # fmt: skip
 _CREATED_BELOW: Final = {
     "StateDirectory": "/var/lib",
-    "StateDirectorySymlink": "/var/lib",
     "CacheDirectory": "/var/cache",
-    "CacheDirectorySymlink": "/var/cache",
     "LogsDirectory": "/var/log",
-    "LogsDirectorySymlink": "/var/log",
     "ConfigurationDirectory": "/etc",
 }
-ACCOUNT_PROPERTIES: Final = "User,Group,SupplementaryGroups,DynamicUser"
-PROPERTIES: Final = ",".join((
-    "LoadState,FragmentPath,DropInPaths,EnvironmentFiles,WorkingDirectory",
-    ACCOUNT_PROPERTIES, *_OWN_FILES, *_SANDBOX_PATHS, *_CREATED_BELOW,
-))  # fmt: skip
-COMMAND_PROPERTIES: Final = "ExecCondition,ExecStartPre,ExecStart,ExecStartPost"
-"""systemctl does not escape their line breaks, so their text could pass for other properties."""
-
-_COMMAND: Final = re.compile(
-    r"^(Exec\w+)=\{ path=(.*?) ; argv\[\]=.*? ; ignore_errors=(yes|no) ;", re.MULTILINE | re.DOTALL
-)
-_CHECK: Final = re.compile(r"^[ \t]*(Assert|Condition)(\w+)[ \t]*=[ \t]*(.*?)\s*?$", re.MULTILINE)
+_STARTS: Final = ("ExecCondition", "ExecStartPre", "ExecStart", "ExecStartPost")
+_STOPS: Final = ("ExecStop", "ExecStopPost")
+_RELATIONS: Final = ("ConsistsOf", "BoundBy", "Wants", "Requires", "Upholds")
 _CHECKS_OF_FILES: Final = (
     "PathExists", "PathIsDirectory", "DirectoryNotEmpty", "FileNotEmpty", "FileIsExecutable",
 )  # fmt: skip
+_KEPT: Final = frozenset((
+    "LoadState", "User", "Group", "SupplementaryGroups", "DynamicUser", "EnvironmentFiles",
+    "WorkingDirectory", "Conditions", "Asserts", *_OWN_FILES, *_SANDBOX_PATHS, *_CREATED_BELOW,
+    *(f"{each}Symlink" for each in _CREATED_BELOW), *_STARTS, *_STOPS, *_RELATIONS,
+))  # fmt: skip
+
+
+class _Command(NamedTuple):
+    path: str
+    is_optional: bool
+
+
+class _Check(NamedTuple):
+    kind: str
+    is_alternative: bool
+    is_negated: bool
+    argument: str
+    result: int
+    """Negative if its last evaluation has failed."""
+
+    def __str__(self) -> str:
+        return f"{self.kind}={'|' * self.is_alternative}{'!' * self.is_negated}{self.argument}"
 
 
 @dataclass(frozen=True)
 class UnitSettings:
-    """The output of `systemctl show` for PROPERTIES, and for COMMAND_PROPERTIES."""
+    """A property is absent if it is empty, or unknown to this release of systemd."""
 
-    shown: str
-    commands: str = ""
+    values: Values
 
-    def value(self, name: str) -> str:
-        return next(iter(self._values(name)), "")
+    @classmethod
+    def of(cls, values: Values) -> Self:
+        return cls({name: values[name] for name in _KEPT if values.get(name)})
 
-    def _values(self, name: str) -> list[str]:
-        return re.findall(f"^{name}=(.*)", self.shown, re.MULTILINE)
+    @property
+    def load_state(self) -> str:
+        return self._text("LoadState")
 
-    def _words(self, *names: str) -> list[str]:
-        with suppress(ValueError):
-            return [w for name in names for each in self._values(name) for w in shlex.split(each)]
-        return []
+    def _text(self, name: str) -> str:
+        return str(self.values.get(name, ""))
+
+    def _entries(self, *names: str) -> list[Any]:
+        return [each for name in names for each in self.values.get(name, ())]
+
+    def _commands(self, *names: str) -> list[_Command]:
+        return [_Command(path, is_optional) for path, _, is_optional, *_ in self._entries(*names)]
+
+    def _checks(self, *names: str) -> list[_Check]:
+        return [_Check(*each) for each in reversed(self._entries(*names))]  # as they were written
 
     def users(self) -> list[str]:
-        return [] if self.value("DynamicUser") == "yes" else _named(self._words("User"))
+        return [] if self.values.get("DynamicUser") else _named([self._text("User")])
 
     def groups(self) -> list[str]:
-        own = [] if self.value("DynamicUser") == "yes" else self._words("Group")
-        return _named([*own, *self._words("SupplementaryGroups")])
+        own = "" if self.values.get("DynamicUser") else self._text("Group")
+        return _named([own, *self._entries("SupplementaryGroups")])
 
     def programs(self) -> list[str]:
-        commands = [] if self._has_own_files() else _COMMAND.findall(self.commands)
-        return [path for _, path, is_optional in commands if is_optional == "no"]
+        """Returns the programs that must exist before the unit starts."""
+        commands = [] if self._has_own_files() else self._commands(*_STARTS)
+        return [each.path for each in commands if not each.is_optional]
+
+    def runs_only_true(self) -> bool:
+        commands = self._commands(*_STARTS[1:], *_STOPS)
+        return {each.path.rpartition("/")[2] for each in commands} == {"true"}
+
+    def related_units(self) -> list[str]:
+        return sorted(set(self._entries(*_RELATIONS)))
+
+    def unmet_conditions(self) -> list[str]:
+        """Returns the conditions that have failed at its last start, as a unit file has them."""
+        return [str(each) for each in self._checks("Conditions") if each.result < 0]
 
     def _has_own_files(self) -> bool:
-        return any(self.value(each) for each in _OWN_FILES)
+        return any(self.values.get(each) for each in _OWN_FILES)
 
-    def files(self, root: Path) -> list[str]:
+    def files(self) -> list[str]:
         """Returns the files and directories that must exist before the unit starts."""
-        created = [
-            f"{parent}/{name}"
-            for setting, parent in _CREATED_BELOW.items()
-            for word in self._words(setting)
-            for name in word.split(":")
-        ]
+        created = list(self._created())
         used = (path for path in self._used() if not any(overlap(path, each) for each in created))
-        # An optional path begins with "-" or "!", and a negated check with "!" or "|".
-        return [path for path in (*used, *self._checked(root)) if path.startswith("/")]
+        # An optional path begins with "-" or "!".
+        return [path for path in (*used, *self._checked()) if path.startswith("/")]
+
+    def _created(self) -> Iterator[str]:
+        for setting, parent in _CREATED_BELOW.items():
+            links = (link for _, link, _ in self._entries(f"{setting}Symlink") if link)
+            yield from (f"{parent}/{name}" for name in (*self._entries(setting), *links))
 
     def _used(self) -> Iterator[str]:
-        for each in self._values("EnvironmentFiles"):
-            if found := re.fullmatch(r"([^*?\[]*) \(ignore_errors=no\)", each):
-                yield found[1]
-        yield from (self.value("RootDirectory"), self.value("RootImage"))
-        commands = _COMMAND.findall(self.commands)
-        optional = [is_optional for kind, _, is_optional in commands if kind == "ExecStartPre"]
+        for path, is_optional in self._entries("EnvironmentFiles"):
+            if not is_optional and set(path).isdisjoint("*?["):
+                yield path
+        yield from (self._text("RootDirectory"), self._text("RootImage"))
+        preparations = self._commands("ExecStartPre")
         # Such a command can create the directory, if it may fail or runs outside the sandbox.
-        if "yes" not in optional and not self._has_own_files():
-            yield self.value("WorkingDirectory")
-        if not optional:
-            yield from (w.partition(":")[0] for w in self._words("BindPaths", "BindReadOnlyPaths"))
-            yield from () if self._has_own_files() else self._words(*_SANDBOX_PATHS)
+        if not (any(each.is_optional for each in preparations) or self._has_own_files()):
+            yield self._text("WorkingDirectory")
+        if not preparations:
+            binds = self._entries("BindPaths", "BindReadOnlyPaths")
+            yield from (source for source, _, is_optional, _ in binds if not is_optional)
+            yield from () if self._has_own_files() else self._entries(*_SANDBOX_PATHS)
 
-    def _checked(self, root: Path) -> list[str]:
-        """Returns the paths in assertions and conditions, which systemctl cannot print."""
-        paths: dict[str, list[str]] = {"Assert": [], "Condition": []}
-        for name in (self.value("FragmentPath"), *self._words("DropInPaths")):
-            try:
-                text = Path(f"{root}/{name}").read_text(encoding="utf-8", errors="replace")
-            except OSError:
-                return []  # it may reset the others
-            for kind, check, value in _CHECK.findall(text):
-                if not value:
-                    paths[kind].clear()
-                elif check in _CHECKS_OF_FILES:
-                    paths[kind].append(self._expanded(value))
-        return [path for each in paths.values() for path in each if not re.search(r"[%\\]", path)]
-
-    def _expanded(self, text: str) -> str:
-        """Replaces the specifiers of the instance name; others remain."""
-        instance = self.value("Id").removesuffix(".service").partition("@")[2]
-        names = {"%i": instance, "%I": instance.replace("-", "/")}
-        return re.sub("%.", lambda found: names.get(found[0], found[0]), text)
+    def _checked(self) -> Iterator[str]:
+        for each in self._checks("Conditions", "Asserts"):
+            test = each.kind.removeprefix("Assert").removeprefix("Condition")
+            if test in _CHECKS_OF_FILES and not (each.is_alternative or each.is_negated):
+                yield each.argument
 
 
 def _named(accounts: list[str]) -> list[str]:
-    return [each for each in accounts if not each.isdecimal()]
+    return [each for each in accounts if each and not each.isdecimal()]
