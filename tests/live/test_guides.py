@@ -131,7 +131,7 @@ def test_examples_succeed(page: Path, tmp_path: Path, monkeypatch: pytest.Monkey
     monkeypatch.setattr("vastskyd.cli.notices.is_attended", lambda: True)
     for name, text in FILES.items():
         Path(name).write_text(text)
-    reference = (DOCS / "reference/simulator.md").read_text()
+    reference = (DOCS / "tutorial.md").read_text()
     ((hosts, size),) = re.findall(r"--simulate --hosts (\S+) --disk-size (\S+)", reference)
     assumed, secret = dict(ASSUMED.get(page.stem, {})), "password"
     with open_session(20.0, shape=shape_of(hosts), disk_bytes=parse_size(size)) as session:
