@@ -1,4 +1,4 @@
-"""The commands of docs/guide/measuring.md work, with smaller sizes and shorter times."""
+"""The acceptance test in docs/guide/planning.md works, with smaller sizes and shorter times."""
 
 import re
 import subprocess
@@ -15,8 +15,8 @@ from vastskyd.simulator.live.session import open_session
 
 pytestmark = pytest.mark.long
 
-PAGE = (Path(__file__).parents[2] / "docs/guide/measuring.md").read_text()
-SERVER, CLIENT, *STEPS = re.findall(r"```(.*?)```", PAGE, re.S)
+PAGE = (Path(__file__).parents[2] / "docs/guide/planning.md").read_text()
+SERVER, CLIENT, *STEPS = re.findall(r"```(.*?)```", PAGE.split("## Measuring your")[1], re.S)
 
 
 def test_the_network_is_measured() -> None:
