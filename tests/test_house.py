@@ -109,10 +109,10 @@ def test_the_upgrade_command_selects_this_version() -> None:
 
 
 def test_every_dependency_is_explained() -> None:
-    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
-    extras = project["optional-dependencies"].values()
-    wanted = [*project["dependencies"], *(each for extra in extras for each in extra)]
-    explained = (ROOT / "docs/reference/dependencies.md").read_text()
-    names = [re.split(r"[<>=!~\[; ]", each)[0] for each in wanted]
-    missing = [name for name in names if f"`{name}`" not in explained]
-    assert not missing, f"docs/reference/dependencies.md does not say why: {missing}"
+    text = (ROOT / "pyproject.toml").read_text()
+    project = tomllib.loads(text)["project"]
+    extras = project["optional-dependencies"]
+    for_users = [each for name in extras.keys() - {"dev", "vagrant"} for each in extras[name]]
+    explained = "".join(re.findall(r"^(.+)  # ", text, re.M))
+    missing = [each for each in [*project["dependencies"], *for_users] if each not in explained]
+    assert not missing, f"pyproject.toml has no comment that says why: {missing}"

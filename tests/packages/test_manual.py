@@ -33,7 +33,7 @@ QUESTIONS = {
         "guide/troubleshooting.html#after-a-power-outage"
     ),
     "send email alerts": "guide/monitoring.html#notifications",
-    "a host won't join": "guide/cluster-setup.html#if-a-host-cannot-join",
+    "a host won't join": "guide/installation.html#if-a-host-cannot-join",
     "faults of other software": "reference/upstream-faults.html#faults-of-other-software",
 }
 ANSWERS_PAGE = """<script src="{site}/sections.js"></script>

@@ -182,8 +182,8 @@ def test_simulator_runs_from_the_private_directory(rpms: tuple[Path, ...], tmp_p
 def test_program_requirements_match_the_documentation(
     ours: dict[str, Package], debians: dict[str, Package]
 ) -> None:
-    """docs/reference/dependencies.md names each in both distributions."""
-    text = (ROOT / "docs/reference/dependencies.md").read_text()
+    """docs/guide/installation.md names each in both distributions."""
+    text = (ROOT / "docs/guide/installation.md").read_text()
     section = text.partition("## Programs\n")[2].partition("\n## ")[0]
     rows = re.findall(r"^\| ([^|]+) \| ([^|]+) \| ([^|]+) \|$", section, re.M)[1:]
     strengths = {"recommended": "Recommends", "suggested": "Suggests"}
