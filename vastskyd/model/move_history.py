@@ -32,9 +32,28 @@ class Silence(SparseRecord):
     """The heads before this one that have returned from such a failover without a reboot."""
 
 
+class Home(SparseRecord):
+    """The head that an administrator has chosen last, and that the volume has left since."""
+
+    head: NodeId
+    was_listed: bool = False
+    """It was a named standby head. If it no longer is, it has ceased to be the home."""
+
+
+class LastMove(SparseRecord):
+    """How the volume has come to its head."""
+
+    source: NodeId
+    epoch: int
+    """That of the attachment with which the move has ended."""
+    cause: str
+    """A clause that can follow "because"."""
+    time_s: PointInTime
+
+
 class MoveHistory(SparseRecord):
     """Passes from each attachment to the next, until the volume is detached. It only guides the
-    choice of heads and limits events."""
+    choice of heads, and explains and limits events, so the previous release may drop members."""
 
     attempts: tuple[FailedAttempt, ...] = ()
     """In the order of the heads' first failures. They are forgotten after a stable run."""
@@ -56,6 +75,13 @@ class MoveHistory(SparseRecord):
     companions: tuple[VolumeId, ...] = ()
     """The mounts that it may need, or the services that may need it, on the heads that it has left
     after a fault. Each is forgotten when both run on one head again."""
+    home: Home | None = None
+    """None while the volume is at its home."""
+    last_move: LastMove | None = None
+    cause: str = ""
+    """While the volume leaves its head: the cause of that move."""
+    chosen: NodeId | None = None
+    """The target of an administrator's move. It becomes the home once the volume runs there."""
 
     @property
     def has_failures(self) -> bool:

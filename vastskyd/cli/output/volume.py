@@ -26,11 +26,12 @@ _VERDICT_COLUMNS = (
     Column("CONTIGUOUS", spare=3), Column("REASON", least=20),
 )  # fmt: skip
 _SERVICE_TITLES = {ServiceKind.SHARE: "Share", ServiceKind.STORE: "Object store"}
-_SERVICE_COLUMNS = (
+_SERVICE_COLUMNS: tuple[Column, ...] = (
     Column("VOLUME"), Column("KIND", spare=4), Column("HEAD"), Column("STANDBY", spare=5),
     Column("ADDRESS", spare=2), Column("STATE"), Column("RESTARTS", spare=1),
     Column("UNITS", spare=3), Column("MESSAGE", least=24),
 )  # fmt: skip
+_HOME_COLUMNS = (Column("HOME", spare=1), Column("MOVED", spare=3))
 _SNAPSHOT_COLUMNS = (
     Column("SNAPSHOT"), Column("CREATED", spare=1), Column("SIZE", spare=3),
     Column("CREATOR", spare=2), Column("DEVICE"),
@@ -104,6 +105,8 @@ def show_volume(view: views.VolumeView) -> None:
         ("Health", health(view)),
         ("Tolerance", may_fail(view.tolerated_failures)),
         ("Head", f"{view.head} ({state_cell(view)})" if view.attachment else view.head),
+        ("Home", _home(view)),
+        ("Last move", view.move_cause and f"{format_time(view.moved_s)}: {view.move_cause}"),
         ("Used on", _users(view)),
         ("Standby", ", ".join(view.standby)),
         ("Follows", view.follows),
@@ -129,6 +132,10 @@ def show_volume(view: views.VolumeView) -> None:
     if view.snapshots:
         say()
         print_snapshots([(view.name, each) for each in view.snapshots])
+
+
+def _home(view: views.VolumeView) -> str:
+    return f"{view.home} ({view.home_obstacle or 'ready'})" if view.is_away() else view.home
 
 
 def announce_new_id(view: views.VolumeView) -> None:
@@ -196,9 +203,14 @@ def print_volumes(
 
 
 def print_services(found: views.VolumeList) -> None:
+    """Scripts count columns, so only a terminal shows the home and the time of the last move."""
     served = [(each, each.service) for each in found.volumes if each.service]
-    rows = [_service_row(*each) for each in served]
-    print_volumes(_SERVICE_COLUMNS, rows, [view for view, _ in served])
+    table, rows = _SERVICE_COLUMNS, [_service_row(*each) for each in served]
+    if has_screen():
+        table = (*table[:3], *_HOME_COLUMNS, *table[3:])
+        cells = ((view.home, format_time(view.moved_s)[5:-3]) for view, _ in served)
+        rows = [(*row[:3], *more, *row[3:]) for row, more in zip(rows, cells, strict=True)]
+    print_volumes(table, rows, [view for view, _ in served])
 
 
 def _service_row(view: views.VolumeView, service: views.ServiceView) -> tuple[str, ...]:
@@ -206,10 +218,11 @@ def _service_row(view: views.VolumeView, service: views.ServiceView) -> tuple[st
     standby = ",".join(each for each in view.standby if each != view.head)
     restarts = "" if service.restarts is None else str(service.restarts)
     waiting = service.pending_unit and f"waiting for {service.pending_unit}"
+    away = f"away from {view.home}: {view.move_cause}" if view.is_away() else ""
     return (
         view.name, service.kind, view.head, standby, service.address.partition("/")[0],
         paint(service.state), restarts, ",".join(service.units),
-        service.problem or waiting or service.restart_cause,
+        service.problem or waiting or "; ".join(filter(None, (away, service.restart_cause))),
     )  # fmt: skip
 
 

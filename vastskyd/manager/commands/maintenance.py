@@ -132,6 +132,7 @@ def _begin(context: PlanningContext, node: Node, request: MaintainNode) -> None:
         began_offline=report is None and not status.online,
         released=is_released(context, node),
         shutting_down=request.shutting_down,
+        began_s=node.maintenance.began_s if node.maintenance else context.wall_s,
     )
     context.records.update(node, maintenance=plan)
     what = "is shutting down" if request.shutting_down else "is in maintenance"

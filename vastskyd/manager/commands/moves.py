@@ -4,7 +4,13 @@ from msgspec.structs import replace
 
 from vastskyd.manager.commands.uses import not_attached
 from vastskyd.manager.commands.volumes import check_attachable
-from vastskyd.manager.rules.attachment.attach import attach_on, begin_detach, begin_move
+from vastskyd.manager.rules.attachment.attach import (
+    attach_on,
+    begin_detach,
+    begin_move,
+    settle,
+    with_cause,
+)
 from vastskyd.manager.rules.attachment.hand_over_checks import quorum_obstacle
 from vastskyd.manager.rules.attachment.head_choice import Vacancy, destination
 from vastskyd.manager.rules.attachment.move_state import failed_attempt, has_arrived, move_of
@@ -36,6 +42,8 @@ def move_volume(context: PlanningContext, request: MoveVolume) -> Job:
             f"volume {volume.name} is on {head.id} already, but its services do not run",
             hint=f"`vastskyctl volume show {volume.name}` shows their state",
         )
+    else:
+        settle(context, volume, head.id)
     job = context.ensure_job(JobKind.ATTACH, volume.id, volume.name)
     if volume.shared:
         end_attach_jobs(context, context.records.volumes[volume.id])
@@ -70,7 +78,9 @@ def _check_movable(context: PlanningContext, volume: Volume, on: Attachment, hea
 def _begin(context: PlanningContext, volume: Volume, on: Attachment, head: Node) -> None:
     if volume.shared:
         context.records.update(volume, move_to=head.id)
-    elif on.fences:  # a detach would leave it with the head that is being fenced
+        return
+    volume = with_cause(volume, f"an administrator moved it from {on.head}", chosen=head.id)
+    if on.fences:  # a detach would leave it with the head that is being fenced
         attach_on(context, volume, head.id, "which has not attached it")
     else:
         begin_move(context, volume, head.id)
@@ -94,5 +104,6 @@ def undo_move(context: PlanningContext, volume: Volume) -> bool:
             hint=f"wait for it, or detach it: `vastskyctl volume detach {volume.name}`",
         )
     keep_on(context, source, volume, "its move was cancelled")
-    begin_detach(context, volume, on, then=source)
+    volume = with_cause(volume, f"its move to {on.head} was cancelled")
+    begin_detach(context, volume, volume.attachment or on, then=source)
     return True

@@ -24,6 +24,8 @@ from vastskyd.manager.rules.attachment.attach import (
     forget_failures,
     head_with_access,
     is_interrupted,
+    settle,
+    with_cause,
 )
 from vastskyd.manager.rules.attachment.detached_repair import attach_for_use
 from vastskyd.manager.rules.attachment.head_choice import next_standby
@@ -208,6 +210,8 @@ def attach_volume(context: PlanningContext, request: AttachVolume) -> Job:
         is_elsewhere = on is not None and on.head != head.id and context.node_status[on.head].online
         if not (each.shared or is_leaving or is_elsewhere) and needs_force(context, each):
             _attach(context, each, head, request)
+    if not volume.shared:
+        settle(context, context.records.volumes[volume.id], head.id)
     return job
 
 
@@ -243,6 +247,7 @@ def _attach(context: PlanningContext, volume: Volume, head: Node, request: Attac
     if attachment is not None and attachment.mending:
         return attach_for_use(context, volume, attachment, head.id, forced=request.force)
     why = "its last head" if unfenced else "which is unreachable"
+    volume = with_cause(volume, f"{current.head} was unreachable") if current else volume
     return attach_on(context, volume, head.id, why, forced=request.force)
 
 
@@ -269,6 +274,9 @@ def failover_volume(context: PlanningContext, request: FailoverVolume) -> Job:
     if needs_alignment_check(volume):
         check_reported(context, [head.id])
     volume = forget_failures(context, context.records.update(volume, moved_from=None))
+    # An unreachable head is not given up by choice, and remains the home.
+    chosen = head.id if context.node_status[attachment.head].online else None
+    volume = with_cause(volume, f"an administrator fenced {attachment.head}", chosen)
     return attach_on(context, volume, head.id, "by an administrator's failover")
 
 

@@ -1,4 +1,4 @@
-"""Names the objects that a dry run would create, delete or roll back.
+"""Names the objects that a dry run would create, delete, move or roll back.
 
 It compares the records before and after the request, so it covers every request and its side
 effects. It cannot name backups, or the followers in them: only their target knows those.
@@ -9,26 +9,35 @@ from typing import Final
 
 import msgspec
 
+from vastskyd.manager.rules.hosts.maintenance import planned_moves
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
+from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.requests import Done, JobStarted
 from vastskyd.model.cluster.backups import Operation
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.pools import GROUP_MAX
 from vastskyd.model.cluster.records import Volume
-from vastskyd.model.ids import JobId, VolumeId
+from vastskyd.model.ids import JobId, NodeId, VolumeId
 from vastskyd.model.record import Record
 
 LINES_MAX: Final = 2 * GROUP_MAX  # enough for the rollback of the largest group
 
 
-def with_planned_changes(before: ClusterState, after: Transaction, answer: Record) -> Record:
+def with_planned_changes(before: ClusterState, context: PlanningContext, answer: Record) -> Record:
     """Adds lines such as "delete snapshot wal@monday" to the answer of a dry run."""
     if not isinstance(answer, Done | JobStarted):
         return answer
-    lines = [*dict.fromkeys(_changes(before, after))]
+    lines = [*dict.fromkeys(_changes(before, context.records)), *_moves(context, answer)]
     if len(lines) > LINES_MAX:
         lines[LINES_MAX:] = [f"change {len(lines) - LINES_MAX} more objects"]
     return msgspec.structs.replace(answer, planned_changes=tuple(lines))
+
+
+def _moves(context: PlanningContext, answer: Record) -> Iterator[str]:
+    if isinstance(answer, JobStarted) and answer.job.kind is JobKind.MAINTAIN:
+        node = context.records.nodes.get(NodeId(answer.job.subject))
+        if node and not node.is_stopped:
+            yield from planned_moves(context, node)
 
 
 def _changes(before: ClusterState, after: Transaction) -> Iterator[str]:

@@ -15,15 +15,24 @@ from vastskyd.manager.derived.guards import (
     released_conditions,
     sealed_by_head,
 )
+from vastskyd.manager.rules.attachment.homes import home_of
 from vastskyd.manager.rules.readiness import HeadObstacle, obstacles, port_faults
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.groups.heads import with_followers
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.model.cluster.digests import digest_of
 from vastskyd.model.cluster.network import data_port
 from vastskyd.model.cluster.records import Role, Transport, Volume
 from vastskyd.model.ids import ANY_HEAD, NodeId
 from vastskyd.model.protocol.peer_requests import SetChecklist
-from vastskyd.model.state.needs import Checklist, Need, NeedKind, Requirements, StorageHost
+from vastskyd.model.state.needs import (
+    Checklist,
+    Need,
+    NeedKind,
+    Requirements,
+    StorageHost,
+    needs_of,
+)
 
 _SHOWN_MAX = 3
 # Pairs of a volume and a head, in each group that may have an obstacle.
@@ -43,6 +52,11 @@ def checklists(context: PlanningContext) -> dict[NodeId, SetChecklist]:
             transports[head].add(group.transport)
         for head in _heads_with_units(context, group):
             needs[head].update(each for each in group.needs if each.kind in _NAMES_ACCOUNTS)
+    for volume in map(context.records.volumes.__getitem__, indexes.away):
+        if home := home_of(context, volume):  # it need not be a standby head
+            for each in with_followers(context.records, volume):
+                needs[home].update(needs_of(each))
+                transports[home].add(each.transport)
     stores = (nodes[each] for each in sorted(indexes.disks_of) if each in nodes)
     hosts = tuple(StorageHost(node=n.id, addresses=n.addresses, port=n.port) for n in stores)
     hosts_digest, found = digest_of(Checklist(hosts=hosts)), {}

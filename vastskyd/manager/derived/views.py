@@ -37,6 +37,7 @@ from vastskyd.manager.derived.space import space_of, total
 from vastskyd.manager.derived.versions import version_notes, version_of
 from vastskyd.manager.derived.volume_errors import faulty_volumes
 from vastskyd.manager.derived.volume_views import count_attached
+from vastskyd.manager.rules.attachment.homes import home_notes
 from vastskyd.manager.rules.hosts.disk_discovery import refusal_notes
 from vastskyd.manager.rules.hosts.disks import flush_notes
 from vastskyd.manager.rules.hosts.maintenance import maintenance_note, maintenance_notes
@@ -213,6 +214,7 @@ def _notes(context: PlanningContext, blocking: str) -> tuple[str, ...]:
     return (
         *manager_notes(context, blocking),
         *failover_notes(context),
+        *home_notes(context),
         *version_notes(context),
         *log_notes(context),
         *colocation_notes(context),

@@ -9,6 +9,7 @@ from vastskyd.manager.derived.health import Health, healths
 from vastskyd.manager.derived.placement_views import local_copy_note
 from vastskyd.manager.derived.uses import user_views
 from vastskyd.manager.derived.volume_errors import assess, faulty_volumes
+from vastskyd.manager.rules.attachment.homes import home_of, return_obstacle
 from vastskyd.manager.rules.legs.copy_changes import change_note
 from vastskyd.manager.state.absences import awaits_start
 from vastskyd.manager.state.caches import (
@@ -294,6 +295,7 @@ def _volume_view(context: PlanningContext, volume: Volume, *, brief: bool) -> Vo
     nowhere = attachment is None or attachment.state is AttachmentState.UNFENCED
     parity_legs = LAYOUTS[volume.layout].parity_legs
     importing = "its import is incomplete" if INCOMPLETE_IMPORT in volume.labels else ""
+    move = attachment.history.last_move if attachment else None
     view = VolumeView(
         **values_of(volume, SHOWN),
         size_bytes=volume.usable_bytes,
@@ -326,6 +328,10 @@ def _volume_view(context: PlanningContext, volume: Volume, *, brief: bool) -> Vo
         stopped=attachment is not None and awaits_start(context, volume),
         clone_pending=is_tentative(context, volume),
         clone_obstacle=pending_obstacle(context, volume),
+        home=home_of(context, volume) or "",
+        home_obstacle=return_obstacle(context, volume),
+        moved_s=move.time_s if move else 0.0,
+        move_cause=move.cause if move else "",
     )
     for extension in context.extensions:
         view = extension.volume_view(context, volume, view)

@@ -77,6 +77,8 @@ class Maintenance(SparseRecord):
     """Its whole duration, which limits it if `until_s` was taken from a wrong clock."""
     joint: JointStage = JointStage.NONE
     kept_legs: KeptLegs = KeptLegs.NONE
+    began_s: PointInTime = 0.0
+    """When `node maintain` was first run; 0 if unknown."""
 
 
 def is_departing(plan: Maintenance | None) -> bool:

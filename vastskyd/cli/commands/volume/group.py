@@ -148,7 +148,9 @@ def list_(load: bool, sort: requests.LoadOrder | None, watch: bool, **filters: A
     the main volume.
 
     With --served, the columns describe the services, unless the load is requested. RESTARTS counts
-    those of the last hour on the present head, by systemd or by the head.
+    those of the last hour on the present head, by systemd or by the head. A terminal also shows
+    HOME, the head that an administrator has chosen last, and the time of the last move. MESSAGE
+    says why a service is away from its home.
     """
 
     def ask() -> views.VolumeList:

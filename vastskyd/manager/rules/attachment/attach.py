@@ -2,6 +2,7 @@
 
 import msgspec
 
+from vastskyd.manager.rules.attachment.homes import has_home, history_after_move, with_new_home
 from vastskyd.manager.rules.attachment.move_state import ATTEMPTS_MAX, failed_attempt
 from vastskyd.manager.rules.readiness import group_obstacles
 from vastskyd.manager.state.clones import has_readers
@@ -99,7 +100,12 @@ def begin_attachment(
         due_s=due_s,
     )
     if after is not None:
-        history = msgspec.structs.replace(after.history, refused_s=None, refused_by="", fault="")
+        history = after.history
+        if after.head != head:
+            history = history_after_move(context, volume, after, head)
+        history = msgspec.structs.replace(
+            history, refused_s=None, refused_by="", fault="", cause=""
+        )
         origin = after.origin if is_moving and after.is_in_transit else after.head
         attachment = msgspec.structs.replace(attachment, origin=origin, history=history)
     if not is_moving:
@@ -213,8 +219,18 @@ def begin_detach(
     context.records.update(volume, attachment=changed)
 
 
+def with_cause(volume: Volume, cause: str, chosen: NodeId | None = None) -> Volume:
+    """Returns a volume that is about to leave its head, with a clause that says why. `chosen` is
+    the target if it is to become the home."""
+    if (on := volume.attachment) is None:
+        return volume
+    history = msgspec.structs.replace(on.history, cause=cause[:ERROR_LENGTH_MAX], chosen=chosen)
+    return msgspec.structs.replace(volume, attachment=msgspec.structs.replace(on, history=history))
+
+
 def begin_move(context: PlanningContext, volume: Volume, head: NodeId) -> None:
-    """Starts a planned move. The volume returns if `head` fails, unless it does not run here."""
+    """Starts a planned move of a volume from `with_cause`. It returns if `head` fails, unless it
+    does not run here."""
     on = volume.attachment
     if on is None:
         return
@@ -230,6 +246,17 @@ def begin_move(context: PlanningContext, volume: Volume, head: NodeId) -> None:
         leaving = msgspec.structs.replace(leaving, origin=source)
     planned = msgspec.structs.replace(volume, move_to=None, moved_from=source)
     begin_detach(context, planned, leaving, then=head)
+
+
+def settle(context: PlanningContext, volume: Volume, head: NodeId) -> None:
+    """Makes the head that the volume is on, or is moving to, its home."""
+    if (on := volume.attachment) is None or on.mending or not has_home(context, volume):
+        return
+    history = msgspec.structs.replace(on.history, chosen=head)
+    if on.head == head and not on.move_target:
+        history = with_new_home(history)
+    if history != on.history:
+        context.records.update(volume, attachment=msgspec.structs.replace(on, history=history))
 
 
 def update_history(context: PlanningContext, volume: Volume, **members: object) -> Volume:

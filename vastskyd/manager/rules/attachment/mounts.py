@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
-from vastskyd.manager.rules.attachment.attach import begin_detach, update_history
+from vastskyd.manager.rules.attachment.attach import begin_detach, update_history, with_cause
 from vastskyd.manager.rules.attachment.companions import (
     counterparts,
     is_mounting,
@@ -116,13 +116,15 @@ def _is_ahead(context: PlanningContext, mount: Volume, head: NodeId, waiting: Vo
 
 
 def _send(context: PlanningContext, service: Volume, mount: Volume, head: NodeId) -> None:
+    cause = f"{service.name} may need it"
+    mount = with_cause(mount, cause)
     on, own = mount.attachment, service.attachment
     if on is None or own is None:
         return
     if head == service.moved_from:
-        keep_on(context, head, mount, f"{service.name} may need it")
+        keep_on(context, head, mount, cause)
         mount = replace(mount, moved_from=head)
     due_s = context.wall_s + context.policy.attach_timeout_s
     begin_detach(context, mount, replace(on, due_s=due_s, origin=own.origin), then=head)
-    message = f"volume {mount.name} moves from {on.head} to {head}: {service.name} may need it"
+    message = f"volume {mount.name} moves from {on.head} to {head}: {cause}"
     context.event(Severity.INFO, "volume-moving", mount.id, message)

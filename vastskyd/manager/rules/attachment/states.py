@@ -445,7 +445,9 @@ def _announce(context: PlanningContext, volume: Volume, attachment: Attachment) 
     """Emits an event that says why the volume was attached."""
     what, where = f"volume {volume.name} is", f"on {attachment.head}"
     if not attachment.mending:
-        context.event(Severity.INFO, "volume-attached", volume.id, f"{what} attached {where}")
+        move = attachment.history.last_move
+        why = f", because {move.cause}" if move and move.epoch == attachment.epoch else ""
+        context.event(Severity.INFO, "volume-attached", volume.id, f"{what} attached {where}{why}")
     elif has_readers(volume):
         message = f"{what} read by {readers_of(volume)} {where}"
         context.event(Severity.INFO, "volume-read", volume.id, message)

@@ -1,12 +1,14 @@
 """Prepares hosts for planned downtime: their volumes move to standby heads first, and their copies
 are not rebuilt while they are off."""
 
+from collections.abc import Iterator
+
 import msgspec
 
-from vastskyd.manager.rules.attachment.attach import begin_move
+from vastskyd.manager.rules.attachment.attach import begin_move, with_cause
 from vastskyd.manager.rules.attachment.head_choice import next_standby
 from vastskyd.manager.rules.hosts.cluster_stop import follow_stop
-from vastskyd.manager.rules.hosts.move_queue import due_volumes, moves_of
+from vastskyd.manager.rules.hosts.move_queue import due_volumes, moves_of, queued_volumes
 from vastskyd.manager.rules.hosts.switch_off import (
     attached_to,
     has_returned_volumes,
@@ -25,7 +27,7 @@ from vastskyd.manager.state.absences import (
 )
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import awaited_hosts, first_report_left_s
-from vastskyd.manager.state.groups.heads import led_followers
+from vastskyd.manager.state.groups.heads import describe_group, led_followers
 from vastskyd.manager.state.leg_status import is_attached
 from vastskyd.manager.state.lost_legs import lost_legs_hint
 from vastskyd.manager.state.space.shortage import join_names, list_names
@@ -185,7 +187,20 @@ def _move_volumes(context: PlanningContext, node: Node, plan: Maintenance) -> No
         if volume.shared:
             context.records.update(volume, move_to=head)
         else:
-            begin_move(context, volume, head)
+            begin_move(context, with_cause(volume, departure_cause(node.id, plan)), head)
+
+
+def departure_cause(node: NodeId, plan: Maintenance) -> str:
+    if plan.replacing:
+        return f"{node} was being replaced"
+    return f"{node} was {'shutting down' if plan.shutting_down else 'in maintenance'}"
+
+
+def planned_moves(context: PlanningContext, node: Node) -> Iterator[str]:
+    """Yields a line for each move that the node's maintenance would start, for a dry run."""
+    for volume in queued_volumes(context, node, node.maintenance) if node.maintenance else ():
+        if head := next_standby(context, volume):
+            yield f"move {describe_group(context.records, volume)} to {head}"
 
 
 def keep_on(context: PlanningContext, head: NodeId, volume: Volume, why: str) -> None:

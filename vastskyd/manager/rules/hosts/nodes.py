@@ -10,6 +10,7 @@ import msgspec
 
 from vastskyd.manager.rules.attachment.attach import fence_dead_head
 from vastskyd.manager.rules.attachment.detached_repair import finish_detach
+from vastskyd.manager.rules.attachment.homes import replace_home
 from vastskyd.manager.rules.hosts.disk_retirement import (
     CURRENT,
     check_kept_legs,
@@ -32,7 +33,7 @@ from vastskyd.model.cluster.backups import lost_head_note
 from vastskyd.model.cluster.disks import Disk, DiskState
 from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import JobKind
-from vastskyd.model.cluster.records import AttachmentState, LegState, Node, Volume
+from vastskyd.model.cluster.records import AttachmentState, LegState, Node, Role, Volume
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId, VolumeId
 from vastskyd.model.times import format_duration
@@ -78,8 +79,15 @@ def remove(context: PlanningContext, node: Node) -> None:
             context.records.update(target, head=NodeId(""))
             if target.access.url.startswith("/"):
                 context.warn_always(lost_head_note(target.name, target.access.url))
+    replace_home(context, node.id, _successor(context, node))
     context.records.delete(node)
     context.event(Severity.INFO, "node-removed", node.id, f"node {node.id} is removed")
+
+
+def _successor(context: PlanningContext, node: Node) -> NodeId | None:
+    named = node.maintenance.successor if node.maintenance else None
+    found = context.records.nodes.get(named) if named else None
+    return found.id if found and Role.HEAD in found.roles else None
 
 
 def _only_standby_for(context: PlanningContext, node: NodeId) -> dict[VolumeId, str]:

@@ -5,7 +5,6 @@ from collections.abc import Iterable, Iterator
 
 import msgspec
 
-from vastskyd.manager.rules.attachment.companions import moved_away
 from vastskyd.manager.rules.attachment.head_choice import can_take_over, takes_any_head
 from vastskyd.manager.rules.hosts.managers import managers_of
 from vastskyd.manager.rules.hosts.move_queue import awaited_moves, moves_of
@@ -403,9 +402,9 @@ def _consequences(context: PlanningContext, node: Node, plan: Maintenance) -> It
     if explained or others:
         lists = filter(None, (list_names(explained), list_names(others)))
         yield f"Still attached there: {', '.join(lists)}"
+    for head, names in sorted(_moved_away(context, node.id, plan.began_s).items()):
+        yield f"Moved to {head}: {list_names(sorted(names))}"
     if kept := [each.name for each in attached_to(context, node) if each.id in plan.stays]:
-        for head, names in sorted(moved_away(context, node.id).items()):
-            yield f"Moved to {head}: {list_names(names)}"
         step = "close it" if len(kept) == 1 else "close them"
         if has_returned_volumes(context, node):
             step = "remove the cause"
@@ -418,6 +417,17 @@ def _consequences(context: PlanningContext, node: Node, plan: Maintenance) -> It
     if plan.empty:
         yield from (f"Disk {note}" for note in _last_copies(context, node))
     yield from _effects_on_managers(context, node, lost)
+
+
+def _moved_away(context: PlanningContext, node: NodeId, since_s: float) -> dict[NodeId, list[str]]:
+    """Returns the names of the volumes that have left the host since that time, by new head."""
+    found: dict[NodeId, list[str]] = {}
+    for volume in context.records.volumes.values():
+        on = volume.user_attachment()
+        move = on.history.last_move if on else None
+        if on and move and move.source == node and move.time_s >= since_s:
+            found.setdefault(on.head, []).append(volume.name)
+    return found
 
 
 def _standby_note(context: PlanningContext, volume: Volume) -> str:

@@ -18,7 +18,8 @@ class Done(SparseRecord):
     important_warnings: tuple[str, ...] = ()
     """Those of `warnings` that appear on standard error even in a script."""
     planned_changes: tuple[str, ...] = ()
-    """In a dry run, a line for each object that would be created, deleted or rolled back."""
+    """In a dry run, a line for each object that would be created, deleted or rolled back, and
+    for each volume that a maintenance would move."""
 
 
 PAGE_MAX = 500

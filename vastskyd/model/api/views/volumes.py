@@ -328,6 +328,18 @@ class VolumeView(Record):
     """The name of the main volume that this one follows; empty for none."""
     followers: tuple[str, ...] = ()
     """The names of the volumes that follow this one, in order."""
+    home: str = ""
+    """The head that an administrator has chosen last for the service, by attaching or moving it.
+    Empty for a follower, and for a volume that is detached or not served."""
+    home_obstacle: str = ""
+    """Why a service that is away from its home cannot return now; otherwise empty."""
+    moved_s: PointInTime = 0.0
+    """When the volume last changed its head; 0 if it has not since it was attached."""
+    move_cause: str = ""
+    """The cause of that move, such as `host1 was unreachable`."""
+
+    def is_away(self) -> bool:
+        return self.home not in ("", self.head)
 
     def is_healthy(self) -> bool:
         return self.health == "redundant" and not self.errors
