@@ -28,6 +28,7 @@ from tests.sim import (
     season,
     served_storm,
     shared_storm,
+    silence_storm,
     storm,
 )
 from tests.sim.disaster.storm import DisasterStorm
@@ -41,6 +42,7 @@ STORMS = {
     "lossy": lossy_storm.run,
     "clones": clone_storm.run,
     "served": served_storm.run,
+    "silences": silence_storm.run,
     "shared-storm": shared_storm.SharedStorm.run_seed,
     "shared-lossy": shared_storm.LossySharedStorm.run_seed,
     "shared-parity": shared_storm.SharedParityStorm.run_seed,

@@ -317,26 +317,6 @@ def test_volume_of_a_lost_leader_fails_over_within_20_s(
     shapes.simulate(body, three_managers, limit_s=600)
 
 
-@pytest.mark.parametrize("heartbeat_s", [0.5, 3.0], ids=["long before", "shortly before"])
-def test_new_leader_continues_the_failover_delay_for_at_least_half_of_it(
-    monkeypatch: pytest.MonkeyPatch, heartbeat_s: float
-) -> None:
-    monkeypatch.setattr("vastskyd.simulator.peers.HEARTBEAT_TIMEOUT_S", heartbeat_s)
-
-    async def body(cluster: SimCluster) -> None:
-        leader, *others = await attach_on_leader(cluster)
-        clock, shared = asyncio.get_running_loop().time, cluster.world.shared
-        cluster.world.power_cut(leader)
-        offline_s = clock() + heartbeat_s
-        await cluster.until("another leads", 20, lambda: shared.leader in others)
-        elected_s, delay_s = clock(), POLICY.failover_delay_s
-        await cluster.until("it has moved", 20, lambda: cluster.attached_on("v") in others)
-        due_s = max(offline_s + delay_s, elected_s + delay_s / 2)
-        assert due_s - 0.3 < clock() < due_s + 1 < elected_s + delay_s
-
-    shapes.simulate(body, three_managers, limit_s=600)
-
-
 @simulated(three_managers, limit_s=600)
 async def test_new_leader_that_was_cut_off_itself_begins_the_failover_delay_again(
     cluster: SimCluster,

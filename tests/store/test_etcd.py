@@ -164,6 +164,25 @@ async def test_members_come_and_go_while_records_are_written(hosts: list[Manager
         await store.commit_in_thread((("volumes", "v4", b""),), ())
 
 
+async def test_lease_of_a_silent_leader_is_replaced_but_not_its_reservation(
+    hosts: list[ManagerHost],
+) -> None:
+    first, second, *_ = hosts
+    await found(first)
+    await add(first, second)
+    assert await second.records.claim(replaces=first.id) == first.id
+    await first.records.fill(ROWS)
+    await is_led(first, first.id)
+    store = await first.records.open()
+    assert await second.records.claim(replaces="another") == first.id
+    assert await second.records.claim(replaces=first.id) == second.id
+    await second.records.open()
+    with pytest.raises(NotLeadingError):
+        await store.commit_in_thread((("volumes", "v4", b""),), ())
+    await first.records.resign()
+    assert await first.records.claim() == second.id
+
+
 def is_followed(host: ManagerHost) -> bool:
     """Waits until the host has all records."""
     ends_s = time.monotonic() + LIMIT_S

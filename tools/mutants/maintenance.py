@@ -162,22 +162,6 @@ MUTANTS = (
         f"{_RESTARTS}::test_new_leader_knows_that_its_predecessor_crashed",
     ),
     mutant(
-        "new-leader-fences-at-once",
-        "a new leader fences a head before other hosts can confirm that they reach it",
-        "vastskyd/manager/service.py",
-        ("max(earliest_s, losses_s.get(node, now_s))", "losses_s.get(node, now_s)"),
-        "tests/sim/test_new_manager.py"
-        "::test_new_leader_continues_the_failover_delay_for_at_least_half_of_it[long before]",
-    ),
-    mutant(
-        "new-leader-counts-its-own-outage",
-        "after an outage of the whole network, a head has only half of the delay to reconnect",
-        "vastskyd/manager/state/first_reports.py",
-        ("sum(each_s < lost_s for each_s in began_s)", "len(began_s)"),
-        "tests/sim/test_new_manager.py"
-        "::test_new_leader_that_was_cut_off_itself_begins_the_failover_delay_again",
-    ),
-    mutant(
         "restart-hides-a-crash",
         "a head that crashes during a restart keeps its volumes for a minute",
         _MONITOR,

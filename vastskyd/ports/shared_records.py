@@ -91,9 +91,10 @@ class SharedRecords(Protocol):
     def archive(self, now_s: float) -> str:
         """Renames this host's copy, which is no longer updated, and returns its path."""
 
-    async def claim(self, *, defer_to: str = "") -> NodeId:
+    async def claim(self, *, defer_to: str = "", replaces: str = "") -> NodeId:
         """Renews the lease, or acquires a vacant one, unless `defer_to` held it last and has not
-        resigned. Returns the leader; empty if there is none, or after a lost election."""
+        resigned. A lease of `replaces` counts as vacant, but its reservation does not. Returns the
+        leader; empty if there is none, or after a lost election."""
 
     def abandon(self) -> None:
         """Stops repeating the unanswered commits of the store that was opened last."""

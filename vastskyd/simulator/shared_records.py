@@ -55,6 +55,7 @@ class SharedMembers:
         self.host_delay_s: dict[str, float] = {}
         """Overrides `delay_s` for the requests of single hosts."""
         self._last: dict[str, tuple[float, float]] = {}
+        self._lost_leader, self._elected_s = "", 0.0
         self.lost_answers = 0.01
         self.spawn = spawn
         self.network = network
@@ -98,16 +99,30 @@ class SharedMembers:
         """Returns whether the member on that host is part of a connected majority."""
         return self.runs(at) and self.absent_voters(at) * 2 < sum(self.votes.values())
 
+    def _serves(self, at: str) -> bool:
+        """etcd's own leader is assumed to be on the leading manager's host, which is the worst
+        case. Its successor is elected within two election timeouts, and renews every lease."""
+        if not self.answers(at):
+            return False
+        now_s, limits = asyncio.get_running_loop().time(), self.limits
+        has_lease = 0 < self.leads_until_s < math.inf
+        if self.answers(self.leader) or not (has_lease and self.votes.get(self.leader)):
+            self._lost_leader = ""
+        elif self._lost_leader != self.leader:
+            self._lost_leader, self._elected_s = self.leader, now_s + 2 * limits.election_s
+            self.leads_until_s = self._elected_s + limits.election_s + limits.lease_s
+        return now_s >= self._elected_s
+
     async def ask(self, at: str) -> None:
         """Raises UnreachableError unless the member on that host answers in time."""
         now_s = asyncio.get_running_loop().time
         began_s, (sent_s, ended_s) = now_s(), self._last.get(at, (0.0, 0.0))
         timeout_s = self.limits.timeout_after(ended_s - sent_s, began_s - ended_s)
         # A request is lost with etcd's leader. Once the member has noticed that, it queues them.
-        is_late = not self.answers(at) and timeout_s == self.limits.answer_s
+        is_late = not self._serves(at) and timeout_s == self.limits.answer_s
         if is_late:
             await asyncio.sleep(timeout_s)
-        while not (is_late or (self.answers(at) and now_s() - began_s >= self.delay_of(at))):
+        while not (is_late or (self._serves(at) and now_s() - began_s >= self.delay_of(at))):
             await asyncio.sleep(min(self.delay_of(at) or math.inf, _DELAY_STEP_S))
             is_late = now_s() - began_s >= timeout_s
         self._last[at] = began_s, now_s()
@@ -198,12 +213,13 @@ class FakeSharedRecords:
         self._own.copy = {}
         return f"kept-{len(self._own.kept)}"
 
-    async def claim(self, *, defer_to: str = "") -> NodeId:
+    async def claim(self, *, defer_to: str = "", replaces: str = "") -> NodeId:
         await self.ask()
         members, now_s = self.members, asyncio.get_running_loop().time()
         if 0 < members.leads_until_s <= now_s and members.leader == defer_to:
             return NodeId("")
-        if members.leader == self._node or now_s >= members.leads_until_s:
+        is_replaced = members.leader == replaces and members.leads_until_s < math.inf
+        if members.leader == self._node or now_s >= members.leads_until_s or is_replaced:
             members.leader, members.leads_until_s = self._node, now_s + self.limits.lease_s
         self._update_copy()
         return members.leader
@@ -363,7 +379,7 @@ class FakeManagerMembers:
         self._members.running.pop(name, None)
 
     async def hand_over(self, addresses: Collection[str]) -> None:
-        """Simulated members have no leader of their own, so this only takes time, or fails."""
+        """etcd's own leader follows the leading manager, so this only takes time, or fails."""
         await self._ask("members.hand_over")
 
     async def start(self, membership: str) -> None:

@@ -455,7 +455,7 @@ def _describe_absence(
             f" {node.id} was off, run `vastskyctl join TOKEN` on it"
         )
         return f"is unreachable from the manager, but {node_status.reached_by} reaches it", hint
-    away_s = context.monotonic_s - node_status.since_s
+    away_s = node_status.unreachable_s(context.monotonic_s)
     message = f"is unreachable (for {format_duration(away_s)})"
     if context.awaits_restart(node.id):
         return f"{message}: the host is running, but vastskyd is not", unreachable_hint(node.id)

@@ -1,8 +1,10 @@
 """Stands in for the manager while another host is the leader."""
 
+import asyncio
 import contextlib
 import logging
 import math
+from collections.abc import Callable
 
 from vastskyd.model.errors import NotLeadingError, VastskyError
 from vastskyd.model.ids import NodeId
@@ -24,7 +26,8 @@ _RECOVER = "if most members cannot be repaired: `vastskyctl cluster recover --ag
 
 class Standby:
     """`run` returns the records when this host becomes the leader. With `yields_s`, it first gives
-    up the leadership and leaves the other managers that long to claim it."""
+    up the leadership and leaves the other managers that long to claim it. `silent_timeout_s` is
+    `Silences.timeout_s`."""
 
     def __init__(
         self,
@@ -32,6 +35,7 @@ class Standby:
         shared: SharedRecords,
         peers: Peers,
         clock: Clock,
+        silent_timeout_s: Callable[[NodeId], float | None],
         *,
         yields_s: float = 0.0,
     ) -> None:
@@ -40,7 +44,9 @@ class Standby:
         self._shared = shared
         self._peers = peers
         self._clock = clock
+        self._silent_timeout_s = silent_timeout_s
         self._incumbent = ""
+        self._has_verdict = asyncio.Event()
         self._slow_until_s, self._vacant_s = -math.inf, math.inf
         self.followed_s = -math.inf
         """When another manager was last seen as the leader."""
@@ -67,7 +73,17 @@ class Standby:
                 if not self._is_overdue and self._clock.monotonic_s() - heard_s > _SILENT_S:
                     log.warning("no manager can decide: %s", error.message)
                     self._is_overdue = True
-            await self._clock.sleep(min(_POLL_MAX_S, self._shared.limits.interval_s(_INTERVAL_S)))
+            await self._pause()
+
+    async def _pause(self) -> None:
+        with contextlib.suppress(TimeoutError):
+            interval_s = min(_POLL_MAX_S, self._shared.limits.interval_s(_INTERVAL_S))
+            await asyncio.wait_for(self._has_verdict.wait(), interval_s)
+        self._has_verdict.clear()
+
+    def _silent_incumbent(self) -> str:
+        """Its lease need not end first, because opening the records fences a former leader."""
+        return "" if self._silent_timeout_s(NodeId(self._incumbent)) is None else self._incumbent
 
     async def _claim(self) -> NodeId:
         """A lease that expires while etcd is slow here too shows no fault of the leader. If that is
@@ -84,7 +100,8 @@ class Standby:
     async def _timed_claim(self, defer_to: str = "") -> NodeId:
         began_s, limits = self._clock.monotonic_s(), self._shared.limits
         try:
-            if leader := await self._shared.claim(defer_to=defer_to):
+            replaces = self._silent_incumbent()
+            if leader := await self._shared.claim(defer_to=defer_to, replaces=replaces):
                 self._incumbent = "" if leader == self._node else leader
                 self._vacant_s = math.inf
             return leader
@@ -98,7 +115,9 @@ class Standby:
         return self._why is not None and (self._is_overdue or not most_are_connected)
 
     def session_changed(self, node: NodeId, up: bool) -> None:
-        """Does nothing: a new manager is given all sessions when it starts."""
+        """Keeps no sessions: a new manager is given all of them when it starts."""
+        if node == self._silent_incumbent():
+            self._has_verdict.set()
 
     def is_member(self, node: NodeId) -> bool:
         """Returns True: only the certificate can be checked."""

@@ -4,9 +4,6 @@ Until a host has reported, it looks like one that is down. Requests and
 rules that would act on that appearance wait for `awaited_hosts`.
 """
 
-import math
-from collections.abc import Set
-
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.ids import NodeId
 
@@ -14,44 +11,10 @@ from vastskyd.model.ids import NodeId
 FIRST_CONTACT_S = 30.0
 
 
-class FirstContacts:
-    """Knows the hosts that have had the chance to connect since this one started at `started_s`."""
-
-    def __init__(self, started_s: float) -> None:
-        self._started_s = started_s
-        self._early: set[NodeId] = set()
-        self._changed_s: dict[NodeId, float] = {}
-
-    def note_session(self, node: NodeId, now_s: float) -> None:
-        # An older change counts like none, and the hosts that have left must not accumulate.
-        since_s = now_s - FIRST_CONTACT_S
-        self._changed_s = {each: at_s for each, at_s in self._changed_s.items() if at_s > since_s}
-        self._changed_s[node] = now_s
-        if not self.includes(node, now_s):
-            self._early.add(node)
-
-    def includes(self, node: NodeId, now_s: float) -> bool:
-        running_s = now_s - self._started_s
-        return node in self._early or running_s >= FIRST_CONTACT_S
-
-    def losses_s(
-        self, managers: Set[NodeId], connected: Set[NodeId], now_s: float
-    ) -> dict[NodeId, float]:
-        """Returns when hosts were lost while this one stayed connected to most managers. Otherwise
-        it may have been cut off itself. The former leader has judged the older losses."""
-        began_s = [self._changed_s.get(each, -math.inf) for each in managers & connected]
-        return {
-            node: lost_s
-            for node, lost_s in self._changed_s.items()
-            if node not in connected and now_s - lost_s < FIRST_CONTACT_S
-            if 2 * sum(each_s < lost_s for each_s in began_s) > len(managers)
-        }
-
-
 def first_report_left_s(context: PlanningContext, node: NodeId) -> float:
     """Returns how much longer the host's first report is awaited."""
     status, known, policy = context.node_status[node], context.records.nodes[node], context.policy
-    if status.seen:
+    if status.seen or status.is_silent:
         return 0.0
     began_s = status.since_s if status.connected_s is None else status.connected_s
     left_s = FIRST_CONTACT_S - (context.monotonic_s - began_s)

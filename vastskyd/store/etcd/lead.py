@@ -31,18 +31,20 @@ class Lead:
         self._resigned = threading.Event()
         self._renewing: threading.Thread | None = None
 
-    def claim(self, defer_to: str) -> NodeId:
+    def claim(self, defer_to: str, replaces: str = "") -> NodeId:
         """See ports.shared_records.SharedRecords."""
         keys = self._gateway.call("kv/range", _BOTH).get("kvs", [])
         found = [each for each in keys if each["key"] == encoded(LEADER)]
         if found:
             leader = NodeId(decoded(found[0]["value"]).decode())
-            if leader != self._node:
+            # A reservation has no lease, and its holder may not have stored all records yet.
+            is_replaced = leader == replaces and bool(found[0].get("lease"))
+            if leader != self._node and not is_replaced:
                 return leader
         elif keys and keys[0]["value"] == encoded(defer_to):
             return NodeId("")
         if not found or found[0].get("lease") != self._lease:
-            # There is no leader, or the key is this host's reservation or from before a restart.
+            # Any key is a silent leader's, this host's reservation, or from before a restart.
             # The lease is noted first, because a put without an answer may still be applied.
             self._lease = self._gateway.call("lease/grant", {"TTL": self._lease_s})["ID"]
             if not self._put(self._lease, found[0]["mod_revision"] if found else "0"):

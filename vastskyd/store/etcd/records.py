@@ -76,8 +76,8 @@ class EtcdRecords:
     def archive(self, now_s: float) -> str:
         return self._copy.archive(now_s)
 
-    async def claim(self, *, defer_to: str = "") -> NodeId:
-        leader = await _run(self._claims, partial(self._lead.claim, defer_to))
+    async def claim(self, *, defer_to: str = "", replaces: str = "") -> NodeId:
+        leader = await _run(self._claims, partial(self._lead.claim, defer_to, replaces))
         if leader not in ("", self._node):
             self._followed.start()
         return leader
