@@ -1,4 +1,4 @@
-"""Defines the requests and the time limits of a pair (docs/internals/pair.md).
+"""Defines the requests and the time limits of a pair (docs/internals/safety.md).
 
 The limits are part of the protocol: each host relies on the other's.
 """

@@ -1,7 +1,7 @@
 """Decides whether a host of a pair switches the other one off now. It is pure.
 
 No acknowledged write depends on this decision, which only limits the outages that fencing can
-cause. docs/internals/pair.md explains it.
+cause. docs/internals/safety.md explains it.
 """
 
 from typing import Final

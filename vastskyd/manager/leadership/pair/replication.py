@@ -2,7 +2,7 @@
 
 The standby polls, and each poll confirms the previous answer. After a poll, the manager keeps a
 *hold*, during which it does not continue alone unless the standby withdraws or is switched off.
-docs/internals/pair.md explains why a takeover then loses no commit.
+docs/internals/safety.md explains why a takeover then loses no commit.
 """
 
 import asyncio
