@@ -102,16 +102,6 @@ def test_only_the_volume_gets_the_owner(head, device, change):
     assert head.sh("stat -c %u /srv/other/data").strip() == "0"
 
 
-@pytest.mark.long
-def test_other_mounts_below_the_volume_keep_their_owners(head, device):
-    head.configure(at(PATH, NEW, create=True, owner="db"), device)
-    assert head.step("mount_start", "id() { echo 4001; }") == ""
-    head.sh(f"cd {PATH}; mkdir /srv/host d; touch /srv/host/f f own; chown -R 4001 /srv/host own")
-    head.sh(f"cd {PATH}; mount --bind /srv/host d; mount --bind /srv/host/f f")
-    assert head.step("mount_start", "id() { echo 4002; }") == ""
-    assert head.sh(f"cd {PATH}; stat -c %u own d f").split() == ["4002", "4001", "4001"]
-
-
 @pytest.mark.parametrize("other", ["/srv/app", f"{PATH}/below"])
 def test_the_step_does_not_nest_volumes(head, tmp_path, other):
     (tmp_path / "other").mkdir()

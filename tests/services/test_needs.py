@@ -9,7 +9,7 @@ from tests.services.serving_fixtures import command
 from vastskyd.kernel import subprocesses
 from vastskyd.model.errors import DeviceError
 from vastskyd.model.state.needs import Need, NeedKind, Unmet
-from vastskyd.services.needs import unmet
+from vastskyd.services.needs import accounts, unmet
 from vastskyd.services.units.unit_settings import UnitSettings
 
 UNIT = Need(kind=NeedKind.UNIT, name="db.service")
@@ -86,3 +86,15 @@ async def test_accounts_of_a_directory_service(root, monkeypatch, names, missing
     needs = [need("user", each) for each in names]
     found = await unmet(needs, Mock(settings=AsyncMock(return_value={})), root)
     assert [each.need.name for each in found] == missing
+
+
+@pytest.mark.parametrize(("limit", "has_maps"), [(100, True), (0, True), (100, False)])
+async def test_an_owner_can_be_mapped_only_with_user_namespaces(tmp_path, limit, has_maps):
+    for directory in ("sys/user", "self"):
+        (tmp_path / directory).mkdir(parents=True)
+    (tmp_path / "sys/user/max_user_namespaces").write_text(f"{limit}\n")
+    if has_maps:
+        (tmp_path / "self/uid_map").touch()
+    systemd = Mock(settings=AsyncMock(return_value={}))
+    (owner,) = await accounts([need("user", "root")], systemd, tmp_path)
+    assert (owner.uid, owner.can_map) == (0, bool(limit and has_maps))

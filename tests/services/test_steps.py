@@ -194,20 +194,6 @@ def test_a_store_does_not_take_over_a_foreign_volume(head, device, number, simil
 
 
 @pytest.mark.long
-@BOTH_COREUTILS
-def test_only_the_former_owners_files_change_their_owner(head, device):
-    head.step("mount_start")
-    head.sh(
-        f"cd {MOUNT}; mkdir d; touch d/own d/other /srv/outside; ln -s /srv/outside d/link;"
-        "chown -h 4001:4001 . d d/own d/link /srv/outside; chown 4002:4001 d/other"
-    )
-    head.configure(replace(NEW, serving=replace(NEW.serving, mount=Mount(owner="daemon"))), device)
-    assert head.step("mount_start") == ""
-    owners = head.sh(f"cd {MOUNT}; stat -c %u:%g . d/own d/link d/other lost+found /srv/outside")
-    assert owners.split() == ["1:1", "1:1", "1:1", "4002:1", "0:0", "4001:4001"]
-
-
-@pytest.mark.long
 def test_a_mount_that_is_busy_for_a_moment_is_unmounted(head, device, tmp_path):
     """The process that freezes the file system for a snapshot has it open."""
     head.step("mount_start")
@@ -280,47 +266,6 @@ def test_a_shutdown_of_xfs_is_a_problem(head, mounted):
         head.sh(f"fsfreeze --unfreeze {MOUNT}")
     head.sh(f"xfs_io -x -c shutdown {MOUNT}")
     assert "was shut down" in problem()
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("last", [4001, 4002, 4003])
-@BOTH_COREUTILS
-def test_an_interrupted_change_of_owners_is_completed_on_any_head(head, device, last):
-    mount = Mount(create=True, owner="db")
-    head.configure(replace(NEW, serving=replace(NEW.serving, mount=mount)), device)
-    assert head.step("mount_start", "id() { echo 4001; }") == ""
-    head.sh(f"cd {MOUNT}; mkdir a b other; chown 4001:4001 a b; chown 4002:4002 other")
-    kill = "strace -o /dev/null -e inject=chown,fchownat:signal=KILL:when=3"
-    dies = f'id() {{ echo 4002; }}; python3() {{ {kill} python3 "$@"; }}'
-    assert "cannot change" in head.step("mount_start", dies)
-    assert head.step("mount_stop") == head.step("mount_start", f"id() {{ echo {last}; }}") == ""
-    owners = head.sh(f"cd {MOUNT}; stat -c %u:%g . a b other").split()
-    assert owners == [f"{last}:{last}"] * 3 + ["4001:4001" if last == 4002 else "4002:4002"]
-    assert ".vastsky-owner" not in head.sh(f"ls -A {MOUNT}")
-
-
-@pytest.mark.long
-def test_an_interrupted_change_of_owners_is_undone_without_an_owner(head, device):
-    mount = Mount(create=True, owner="db")
-    head.configure(replace(NEW, serving=replace(NEW.serving, mount=mount)), device)
-    assert head.step("mount_start", "id() { echo 4001; }") == ""
-    head.sh(f"cd {MOUNT}; mkdir a b other; chown 4001:4001 a b; chown 4002:4002 other")
-    kill = "strace -o /dev/null -e inject=chown,fchownat:signal=KILL:when=3"
-    dies = f'id() {{ echo 4002; }}; python3() {{ {kill} python3 "$@"; }}'
-    assert "cannot change" in head.step("mount_start", dies)
-    head.configure(NEW, device)
-    assert head.step("mount_stop") == head.step("mount_start") == ""
-    assert head.sh(f"cd {MOUNT}; stat -c %u a b other").split() == ["4001", "4001", "4002"]
-
-
-@pytest.mark.long
-def test_the_ids_of_a_full_file_system_are_exchanged(head, device):
-    mount = Mount(create=True, owner="db")
-    head.configure(replace(NEW, serving=replace(NEW.serving, mount=mount)), device)
-    assert head.step("mount_start", "id() { echo 4001; }") == ""
-    assert "No space" in head.sh(f"cd {MOUNT}; install -d -o 4002 other; {FILL_BLOCKS}")
-    assert head.step("mount_stop") == head.step("mount_start", "id() { echo 4002; }") == ""
-    assert head.sh(f"cd {MOUNT}; stat -c %u . other").split() == ["4002", "4001"]
 
 
 @pytest.mark.long

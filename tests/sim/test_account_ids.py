@@ -69,3 +69,16 @@ async def test_a_head_with_other_ids_is_reported_and_chosen_last(cluster: SimClu
     assert (await cluster.volume("v")).head == "n4"
     kernel_of(cluster, "n3").accounts = accounts()
     assert await unready(cluster) == []
+
+
+@simulated(lambda: hosts(3))
+async def test_a_head_that_cannot_map_the_owners_ids_is_reported(cluster: SimCluster) -> None:
+    kernel_of(cluster, "n2").accounts = [Account(name="db", uid=100, gid=100)]
+    kernel_of(cluster, "n3").accounts = [Account(name="db", uid=100, gid=100, can_map=False)]
+    await mounted(cluster, "n2", owner="db")
+    await cluster.ask(requests.SetStandby(volume="v", heads=(NodeId("n3"),)))
+    assert await unready(cluster) == []
+    kernel_of(cluster, "n2").accounts = [Account(name="db", uid=100, gid=101)]
+    (problem,) = await unready(cluster)
+    assert "n3 has no user namespaces, which it needs because the ids of db" in problem.message
+    assert "user.max_user_namespaces" in problem.hint

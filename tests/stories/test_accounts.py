@@ -61,14 +61,28 @@ async def test_a_move_to_a_head_with_other_ids_returns_without_damage(site):
 
 @pytest.mark.long
 @story
-async def test_a_move_that_meets_an_immutable_file_returns_without_damage(site):
+async def test_a_volume_with_an_immutable_file_moves(site):
     site.n1.add_accounts(db=4001, web=4002)
     site.n2.add_accounts(web=4001, db=4002)
     await serve_two_accounts(site)
     site.n1.sh(f"install -o db /dev/null {MOUNT}/db/fixed; chattr +i {MOUNT}/db/fixed")
-    assert f"{MOUNT}/db/fixed" in await site.refused("volume move db n2")
-    await site.reaches("serving", "n1")
+    await site.run("volume move db n2")
+    assert accounts(site.n2) == ["db:db", "web:web", "root:root"]
+    assert site.n2.sh(f"stat -c %U {MOUNT}/db/fixed") == "db"
+
+
+@pytest.mark.long
+@story
+async def test_a_new_owner_on_a_head_with_other_ids_exchanges_no_files(site):
+    site.n1.add_accounts(db=4001, web=4002)
+    site.n2.add_accounts(web=4001, db=4002)
+    await serve_two_accounts(site)
+    await site.run("volume move db n2")
+    await site.run("volume serve db --mount --owner web")
+    assert accounts(site.n2) == ["db:db", "web:web", "root:root"]
+    await site.run("volume move db n1")
     assert accounts(site.n1) == ["db:db", "web:web", "root:root"]
+    assert site.n1.sh(f"stat -c %U:%G {MOUNT}") == "web:web"
 
 
 @pytest.mark.long

@@ -37,7 +37,7 @@ MUTANTS = (
         "accounts-not-compared",
         "a head with other ids is chosen, although another has the right ones",
         "vastskyd/manager/rules/readiness.py",
-        ("present = report.readiness.accounts if", "present = () if"),
+        ("return report.readiness.accounts if", "return () if"),
         "tests/sim/test_account_ids.py::test_a_head_with_other_ids_is_reported_and_chosen_last",
     ),
 )

@@ -8,6 +8,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from vastskyd.kernel import modules, subprocesses
 from vastskyd.model.errors import DeviceError
 from vastskyd.model.mount_points import overlap
@@ -112,14 +114,26 @@ def _missing_files(needs: Sequence[Need], files: _HostFiles) -> set[Need]:
     }
 
 
-async def accounts(needs: Sequence[Need], systemd: Systemd) -> list[Account]:
+async def accounts(
+    needs: Sequence[Need], systemd: Systemd, proc: Path = Path("/proc")
+) -> list[Account]:
     """Returns the ids of the needed users, and of the needed units' users and groups."""
     with suppress(DeviceError):
-        if units := await systemd.settings(_names(needs, NeedKind.UNIT)):
-            users = await _look_up("passwd", _users(needs, units.values()))
-            groups = await _look_up("group", _groups(units.values()))
-            return list(_accounts(_names(needs, NeedKind.USER), units, users, groups))
+        units = await systemd.settings(_names(needs, NeedKind.UNIT))
+        users = await _look_up("passwd", _users(needs, units.values()))
+        groups = await _look_up("group", _groups(units.values()))
+        found = _accounts(_names(needs, NeedKind.USER), units, users, groups)
+        can_map = _has_user_namespaces(proc)
+        return [each if each.unit else replace(each, can_map=can_map) for each in found]
     return []
+
+
+def _has_user_namespaces(proc: Path) -> bool:
+    """owners.py needs one for its map. Some hardening guides set this limit to 0."""
+    with suppress(OSError, ValueError):
+        limit = int((proc / "sys/user/max_user_namespaces").read_bytes())
+        return limit > 0 and (proc / "self/uid_map").exists()
+    return True
 
 
 def _accounts(

@@ -15,11 +15,12 @@ from vastskyd.model.cluster.keys import load_hint
 from vastskyd.model.cluster.network import data_port
 from vastskyd.model.cluster.records import LegState, Role, Volume
 from vastskyd.model.ids import NodeId
-from vastskyd.model.state.account_ids import Mismatch, mismatches
+from vastskyd.model.state.account_ids import Mismatch, lacks_map, mismatches
 from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.state.needs import (
     LASTING_S,
     PACKAGES,
+    Account,
     MountPointState,
     Need,
     NeedKind,
@@ -50,6 +51,7 @@ def obstacles(context: PlanningContext, volume: Volume, head: NodeId) -> tuple[H
     checks = (
         _of_needs,
         _of_accounts,
+        _of_owner,
         _of_services,
         _of_link,
         _of_capabilities,
@@ -130,10 +132,28 @@ def _of_accounts(context: PlanningContext, volume: Volume, head: NodeId) -> Iter
     on, serving = volume.user_attachment(), volume.serving
     if on is None or serving is None or not serving.units or mount_problem(context, volume):
         return
-    report = context.node_status[on.head].report
-    present = report.readiness.accounts if report and report.readiness else ()
+    present = _last_accounts(context, on.head)
     for each in mismatches(serving, present, readiness_of(context.node_status[head]).accounts):
         yield _describe_mismatch(each, volume, on.head, head)
+
+
+def _last_accounts(context: PlanningContext, head: NodeId) -> tuple[Account, ...]:
+    report = context.node_status[head].report
+    return report.readiness.accounts if report and report.readiness else ()
+
+
+def _of_owner(context: PlanningContext, volume: Volume, head: NodeId) -> Iterator[HeadObstacle]:
+    on, serving = volume.user_attachment(), volume.serving
+    if serving is None or not serving.owner:
+        return
+    heads = (*volume.standby, on.head) if on else volume.standby
+    others = (_last_accounts(context, each) for each in heads)
+    if lacks_map(serving, _last_accounts(context, head), others):
+        yield HeadObstacle(
+            f"{head} has no user namespaces, which it needs because the ids of {serving.owner}"
+            " differ between the heads",
+            f"on {head}, set the sysctl user.max_user_namespaces to 100 or more",
+        )
 
 
 def _describe_mismatch(each: Mismatch, volume: Volume, own: NodeId, head: NodeId) -> HeadObstacle:

@@ -1,6 +1,6 @@
 """Compares the ids of a service's accounts between two heads."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from vastskyd.model.cluster.serving import Serving
@@ -29,6 +29,15 @@ def mismatches(
             yield Mismatch(name, is_user, own, theirs[name, is_user])
 
 
+def lacks_map(serving: Serving, own: Sequence[Account], heads: Iterable[Sequence[Account]]) -> bool:
+    """Returns whether a head may need to map the owner's ids, but cannot. The files can have the
+    ids of any of the volume's heads."""
+    if (owner := _owner(serving, own)) is None or owner.can_map:
+        return False
+    others = filter(None, (_owner(serving, each) for each in heads))
+    return any((each.uid, each.gid) != (owner.uid, owner.gid) for each in others)
+
+
 def _owner(serving: Serving, accounts: Sequence[Account]) -> Account | None:
     return next((each for each in accounts if each.name == serving.owner and not each.unit), None)
 
@@ -43,7 +52,7 @@ def _id(account: Account, *, is_user: bool) -> int:
 
 
 def _after_move(number: int, owner_before: int, owner_after: int) -> int:
-    """Returns the id that a file gets. A head exchanges the owner's two ids, unless one is root's
+    """Returns the id that a file shows. A head exchanges the owner's two ids, unless one is root's
     (services/owners.py)."""
     if not (owner_before and owner_after):
         return number

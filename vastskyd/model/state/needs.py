@@ -89,6 +89,8 @@ class Account(SparseRecord):
     """None for a group."""
     unit: str = ""
     """The unit that runs with the account; empty for the owner of a mount point."""
+    can_map: bool = True
+    """Whether the head can show files with other ids as those of this owner."""
 
 
 class Findings(SparseRecord):

@@ -1,24 +1,17 @@
-# Gives the files to this head's account of their owner, whose IDs can differ from head to head.
+# Maps the IDs of the files' owner, which can differ from head to head, to this head's account.
 
 set_owner() {
-    local uid gid output status=0 no_space=28
-    local change=(python3 -IS "$SETTINGS/owners.py" "$MOUNT" "$(<"$SETTINGS/mounted")")
-    if [[ -n $OWNER ]]; then
-        uid=$(id -u "$OWNER" 2>/dev/null) || fail "this host has no user $OWNER"
-        gid=$(id -g "$OWNER")
-        change+=("$OWNER" "$uid" "$gid")
-        [[ ! -e $SETTINGS/new-owner ]] || change+=(new)
-    elif [[ ! -L $MOUNT/.vastsky-owner-begun ]]; then
-        return 0 # there is no interrupted change to undo
-    fi
-    output=$("${change[@]}" 2>&1) || status=$?
-    if ((status == no_space)); then
-        # `volume grow` must help, although this step has to succeed before the reload that grows.
-        grow_file_system
-        must "change the files' owner" "${change[@]}"
-    elif ((status)); then
-        fail "cannot change the files' owner: $output"
-    elif [[ -n $output ]]; then
-        printf '%s\n' "$output"
-    fi
+    local uid gid output new=() status=0 unfinished=3
+    [[ -n $OWNER ]] || return 0
+    # A mapped mount hides the stored IDs, and cannot get another map.
+    ! is_mounted "$MOUNT" || [[ ,${BASH_REMATCH[2]}, != *,idmapped,* ]] || return 0
+    uid=$(id -u "$OWNER" 2>/dev/null) || fail "this host has no user $OWNER"
+    gid=$(id -g "$OWNER")
+    [[ ! -e $SETTINGS/new-owner ]] || new=(new)
+    output=$(python3 -IS "$SETTINGS/owners.py" "$MOUNT" "$(<"$SETTINGS/mounted")" \
+        "$OWNER" "$uid" "$gid" "${new[@]}" 2>&1) || status=$?
+    ((status != unfinished)) || unusable "an earlier release was interrupted while it changed the" \
+        "files' owners; move the volume to a head that still runs 0.10.0, or mount" \
+        "/dev/vastsky/$NAME yourself, correct the owners with chown, and $output"
+    ((status == 0)) || fail "cannot mount $MOUNT for the user $OWNER: $output"
 }

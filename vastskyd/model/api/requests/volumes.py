@@ -320,9 +320,9 @@ class ServeMount(ChangeRequest):
     """The default gateway of the floating address; empty for the head's gateway in that network.
     API: Omit it to keep the current one."""
     owner: str | None = None
-    """The user who owns the mount point on every head; empty to leave the owner unchanged. If the
-    user's IDs differ on the next head, converting them delays a failover by a minute or more per
-    million files. API: Omit it to keep the current one."""
+    """The user who owns the mount point on every head. A head on which the user has other IDs maps
+    them in its mount; empty shows the stored IDs. A new owner gets only the top directory.
+    API: Omit it to keep the current one."""
     mkfs: bool = False
     """Create an ext4 file system before the next mount, unless the volume has a signature. Heads
     also mount an existing ext2, ext3, XFS or Btrfs. A protected volume that has been attached is
