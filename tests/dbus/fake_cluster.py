@@ -452,6 +452,7 @@ class FakeCluster:
             requests.SetClusterTransport: requests.Done,
             requests.ServeVolume: lambda: SERVED,
             requests.ServeMount: requests.Done,
+            requests.SetPaused: requests.Done,
             requests.StopServing: requests.Done,
             requests.ListShares: lambda: views.ShareList(shares=(self.share,)),
             requests.ListStores: lambda: views.StoreList(stores=(self.store,)),

@@ -86,7 +86,8 @@ async def test_introspection_lists_properties_and_methods(
         ".RemoveShareUser", ".Rename", ".Replace", ".Rollback", ".Salvage",
         ".Scrub", ".Serve", ".ServeMount", ".SetBackupSchedule", ".SetCache", ".SetClass",
         ".SetCopies", ".SetFollow", ".SetForGuest", ".SetLabels",
-        ".SetLayout", ".SetLocalCopy", ".SetProtected", ".SetShare", ".SetSharePassword",
+        ".SetLayout", ".SetLocalCopy", ".SetPaused", ".SetProtected", ".SetShare",
+        ".SetSharePassword",
         ".SetShared", ".SetSnapshotSchedule", ".SetStandby",
         ".SetTransport", ".Share", ".Snapshot", ".StopServing", ".Unshare", ".UpdateStandby",
     ]  # fmt: skip

@@ -177,6 +177,7 @@ ASKED: list[tuple[str, str, str, list[Any], str, dict[str, str]]] = [
     (VOLUME, "SetTransport", "sa{sv}", ["nbd", {}], "change-volume", DATA),
     (VOLUME, "SetCache", "sa{sv}", ["write-back", {}], "change-volume", DATA),
     (VOLUME, "Serve", "asa{sv}", [["iqn.2020-01.com.example:a"], {}], "change-volume", DATA),
+    (VOLUME, "SetPaused", "ba{sv}", [True, {}], "change-volume", DATA),
     (VOLUME, "StopServing", "a{sv}", [{}], "change-volume", DATA),
     (VOLUME, "Scrub", "a{sv}", [{}], "change-volume", DATA),
     (VOLUME, "Scrub", "a{sv}", [{"keep": Variant("s", "m1")}], "destroy-data", DATA),

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.requirements import require_program
-from vastskyd.services import target
+from vastskyd.services import packages
 from vastskyd.services.directory import steps_script
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -39,7 +39,7 @@ REQUIRED = {
 REPORTED = {
     ("etcd-server", "etcd"): "etcd",  # by store/etcd/members.py
     ("vastsky-objects", "vastsky-objects"): "vastsky-objects",  # by services/objects.py
-    ("nfs-kernel-server", "nfs-utils"): "exportfs nfsdcld rpc.mountd",  # by services/target.py
+    ("nfs-kernel-server", "nfs-utils"): "exportfs nfsdcld rpc.mountd",  # by services/packages.py
     ("samba", "samba"): "net smbcontrol smbd smbstatus",  # likewise; samba depends on its tools
     ("xfsprogs", "xfsprogs"): "xfs_growfs",  # by `require_to_grow` in services/steps/
     ("btrfs-progs", "btrfs-progs"): "btrfs",  # likewise
@@ -158,4 +158,4 @@ def test_the_packages_name_the_programs(table, fields):
 def test_a_missing_file_server_is_reported(program, monkeypatch):
     monkeypatch.setattr(Path, "exists", lambda path, **_: path.name != program)
     (package,) = (deb for (deb, _), names in REPORTED.items() if program in names.split())
-    assert package in target._missing_packages().values()
+    assert package in packages.missing().values()

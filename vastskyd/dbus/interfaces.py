@@ -357,6 +357,10 @@ VOLUME = Interface(
             raises=(ConflictError, NotFoundError),
         ),
         Method(
+            "SetPaused", requests.SetPaused, Action.CHANGE_VOLUME,
+            raises=(BusyError, ConflictError, NotFoundError),
+        ),
+        Method(
             "StopServing", requests.StopServing, Action.CHANGE_VOLUME,
             raises=(ConflictError, NotFoundError),
         ),

@@ -412,7 +412,7 @@ class VolumeServices:
             await self._poll()
         else:
             # systemd calls a unit of Type=simple active before its program can fail.
-            mounted, starting = wanted.serving.mount is not None, bool(wanted.serving.units)
+            mounted, starting = wanted.serving.mount is not None, bool(wanted.serving.managed_units)
             self._status = ServiceStatus(mounted=mounted, ready=True, starting=starting, idle=idle)
         if is_restart:  # a service that keeps failing after its start
             self._back_off()

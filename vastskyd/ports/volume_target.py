@@ -1,7 +1,8 @@
 """Defines the port through which a head serves volumes to clients outside the cluster.
 
 A volume's steps start in this order and stop in reverse: mount, network namespace, services,
-floating address. iSCSI has only the last two. A user's units start after the address.
+floating address. iSCSI has only the last two. A user's units start after the address. While they
+are paused, they stay bound to the mount, but are neither started nor part of the status.
 """
 
 from collections.abc import Sequence

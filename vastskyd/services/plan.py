@@ -83,6 +83,12 @@ def units(volume: ServedVolume) -> tuple[str, ...]:
     return (*foundations(volume), *servers(volume), *tickler(volume), *address(volume))
 
 
+def managed(volume: ServedVolume, names: tuple[str, ...]) -> tuple[str, ...]:
+    """Omits the user's units while the service is paused."""
+    ignored = volume.serving.units if volume.serving.paused else ()
+    return tuple(each for each in names if each not in ignored)
+
+
 def needs_remount(old: ServedVolume, new: ServedVolume) -> bool:
     def identity(volume: ServedVolume) -> tuple[object, ...]:
         mount, is_share = volume.serving.mount or Mount(), volume.serving.share is not None

@@ -36,6 +36,7 @@ from vastskyd.services import (
     mount_points,
     neighbours,
     objects,
+    packages,
     plan,
     smb_domain,
     smb_sessions,
@@ -50,10 +51,6 @@ from vastskyd.services.units.polled_units import INVOCATIONS, PolledUnits
 from vastskyd.services.units.systemd import Systemd, UnitState
 from vastskyd.transports.iscsi.volume_target import IscsiVolumes
 
-_SERVERS = {
-    "nfs": (("exportfs", "rpc.mountd", "nfsdcld"), "nfs-kernel-server", "nfs-utils"),
-    "smb": (("smbd",), "samba", "samba"),
-}
 _TARGET_LOST = "another program has removed or changed the iSCSI target"
 _LINK_LOST = "the address was removed together with the head's network interface"
 
@@ -118,8 +115,8 @@ class ServedVolumes:
             return ServiceStatus(disconnected=applied is not None)
         if applied.volume.serving.address and directory.has("announced"):
             self._announcement(applied.volume).send()
-        states = await self._polled.states(plan.units(applied.volume))
-        states = skipped_units.excuse(applied.volume.serving.units, states)
+        states = await self._polled.states(plan.managed(applied.volume, plan.units(applied.volume)))
+        states = skipped_units.excuse(applied.volume.serving.managed_units, states)
         mount = states.get(plan.unit("mount", volume))
         mounted = mount is not None and mount.running and directory.has("mounted")
         if self._has_lost_link(applied.volume, states):
@@ -273,7 +270,7 @@ class ServedVolumes:
         await smb_sessions.end(self.systemd, volume, processes)
 
     async def missing_packages(self) -> dict[str, str]:
-        return _missing_packages()
+        return packages.missing()
 
     async def networks(self) -> tuple[str, ...]:
         return networks()
@@ -343,9 +340,10 @@ class ServedVolumes:
                 if (await self.status(volume.volume)).stopped:
                     raise
                 raise CommonFaultError(error.message) from error
-        states = await self.systemd.states(plan.units(volume) if volume.serving.units else ())
-        await skipped_units.check(volume.serving.units, states, self.systemd)
-        states = skipped_units.excuse(volume.serving.units, states)
+        users = volume.serving.managed_units
+        states = await self.systemd.states(plan.units(volume) if users else ())
+        await skipped_units.check(users, states, self.systemd)
+        states = skipped_units.excuse(users, states)
         return await idle_units.problem(volume, states, self.systemd, self.proc)
 
     async def _stop_outdated(
@@ -493,11 +491,12 @@ class ServedVolumes:
 
     async def _start_servers(self, volume: ServedVolume) -> list[DeviceError]:
         """Returns the failure of a server if the others can still answer their clients."""
-        units = (*plan.foundations(volume), *plan.servers(volume), *plan.tickler(volume))
+        servers = plan.managed(volume, plan.servers(volume))
+        units = (*plan.foundations(volume), *servers, *plan.tickler(volume))
         try:
             await self.systemd.job("start", units)
         except DeviceError as error:
-            states = await self.systemd.states(plan.servers(volume))
+            states = await self.systemd.states(servers)
             if not any(state.running and state.pid for state in states.values()):
                 raise
             return [error]
@@ -585,13 +584,3 @@ class ServedVolumes:
                 await self.systemd.run(("/bin/bash", str(directory.path / "steps"), "mount_stop"))
                 return
         raise BusyError(reason, hint="`fuser -vm` with the mount point lists the programs using it")
-
-
-def _missing_packages() -> dict[str, str]:
-    is_debian = Path("/etc/debian_version").exists()
-    others = objects.missing_packages() | smb_domain.missing_packages(is_debian=is_debian)
-    return others | {
-        server: deb if is_debian else rpm
-        for server, (programs, deb, rpm) in _SERVERS.items()
-        if not all(Path("/usr/sbin", each).exists() for each in programs)
-    }

@@ -17,7 +17,7 @@ from vastskyd.cli.output.text import (
 from vastskyd.model.api import views
 from vastskyd.model.cluster.records import CacheMode, Transport
 from vastskyd.model.cluster.scrubs import ScrubResult
-from vastskyd.model.cluster.serving import ServiceKind
+from vastskyd.model.cluster.serving import ServiceKind, ServiceState
 from vastskyd.model.times import format_interval
 from vastskyd.model.units import MIB, format_size
 
@@ -170,6 +170,7 @@ def service_properties(view: views.VolumeView) -> tuple[tuple[str, str], ...]:
     state = paint(service.state) + (clients if service.clients else "")
     return (
         (_SERVICE_TITLES.get(service.kind, "Service"), state),
+        ("Paused", "yes" if service.paused and service.state is not ServiceState.PAUSED else ""),
         ("Mount point", service.mount_point),
         ("Mount options", ",".join(service.mount_options)),
         ("Owner", service.owner),

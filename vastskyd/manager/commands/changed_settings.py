@@ -137,6 +137,7 @@ def _of_serving(serving: Serving) -> Settings:
         "mount options": serving.mount_options,
         "owner": serving.mount and serving.mount.owner,
         "units": serving.units,
+        "paused": serving.paused,
         "NFS clients": tuple(
             each.network
             + " read-only" * each.read_only

@@ -5,10 +5,11 @@ import msgspec
 from vastskyd.manager.rules.hosts.joint_shutdown import update_joint_stages
 from vastskyd.manager.rules.hosts.maintenance import bytes_on, end_maintenance
 from vastskyd.manager.rules.hosts.managers import has_substitute, make_way, managers_of
-from vastskyd.manager.rules.hosts.switch_off import only_copies, overloaded
+from vastskyd.manager.rules.hosts.switch_off import attached_to, only_copies, overloaded
 from vastskyd.manager.state.absences import is_released, stopped_nodes
 from vastskyd.manager.state.context import NotYetError, PlanningContext
 from vastskyd.manager.state.first_reports import awaited_hosts, is_about_to_report
+from vastskyd.manager.state.services import check_not_paused
 from vastskyd.model.api.requests import MaintainNode, ResumeNode, StopCluster
 from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
@@ -45,6 +46,9 @@ def maintain_node(context: PlanningContext, request: MaintainNode) -> Job:
     _check_duration(request.for_s)
     if context.may_wait and _awaits_report(context, request, node):
         raise NotYetError
+    if not (request.force or request.shutting_down):
+        for volume in attached_to(context, node):
+            check_not_paused(volume, "add --force, which leaves its units stopped")
     if not request.shutting_down:
         check_not_held(node)
         if _gives_up_manager_role(context, node, force=request.force):

@@ -10,8 +10,9 @@ from vastskyd.manager.commands.service_checks import (
 )
 from vastskyd.manager.commands.service_heads import ensure_failover
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.services import service_report, service_state
-from vastskyd.model.api.requests import ServeMount
+from vastskyd.manager.state.groups.members import main_of
+from vastskyd.manager.state.services import check_not_paused, service_report, service_state
+from vastskyd.model.api.requests import ServeMount, SetPaused
 from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.cluster.serving import (
@@ -24,7 +25,7 @@ from vastskyd.model.cluster.serving import (
     owner_name,
     unit_name,
 )
-from vastskyd.model.errors import ConflictError, InvalidError
+from vastskyd.model.errors import BusyError, ConflictError, InvalidError
 from vastskyd.model.mount_points import checked_mount_options
 
 
@@ -36,6 +37,8 @@ def serve_mount(context: PlanningContext, request: ServeMount) -> None:
     check_service_heads(context, changed)
     if changed == volume:
         return
+    if volume.serving and _apart_from_units(volume.serving) != _apart_from_units(serving):
+        check_not_paused(volume)  # the change could stop units that nothing would start again
     if serving.path and not (volume.serving and volume.serving.path == serving.path):
         check_new_path(context, changed, serving.path)
     context.records.update(changed, remount=_remount(context, volume, serving))
@@ -43,6 +46,37 @@ def serve_mount(context: PlanningContext, request: ServeMount) -> None:
     message += f" with {', '.join(serving.units)}" if serving.units else ""
     context.event(Severity.INFO, "volume-served", volume.id, message)
     ensure_failover(context, volume)
+
+
+def _apart_from_units(serving: Serving) -> Serving:
+    return msgspec.structs.replace(serving, units=(), paused=False)
+
+
+def set_paused(context: PlanningContext, request: SetPaused) -> None:
+    volume = context.records.volume(request.volume)
+    serving = volume.serving
+    if serving is None or not serving.units:
+        main = main_of(context.records, volume)
+        raise ConflictError(
+            f"volume {volume.name} has no units to {'pause' if request.paused else 'resume'}",
+            hint=f"name its main volume, {main.name}"
+            if main
+            else "`vastskyctl volume list --served` shows the units of each volume",
+        )
+    if serving.paused == request.paused:
+        return
+    if volume.remount is not None and volume.remount.previous is not None:
+        raise BusyError(
+            f"volume {volume.name} is being mounted with new settings, which may yet be undone",
+            hint="repeat the command when its services have started",
+        )
+    serving = msgspec.structs.replace(serving, paused=request.paused)
+    context.records.update(volume, serving=serving, remount=None)
+    if request.paused:
+        message = f"volume {volume.name} is paused: its units are neither started nor watched"
+        context.event(Severity.INFO, "service-paused", volume.id, message)
+    else:
+        context.event(Severity.INFO, "service-resumed", volume.id, f"volume {volume.name} resumes")
 
 
 def _placement(serving: Serving | None) -> tuple[str, tuple[str, ...]]:
@@ -123,6 +157,7 @@ def _changed(context: PlanningContext, volume: Volume, request: ServeMount) -> S
         ),
         mount=msgspec.structs.replace(mount, owner=owner and owner_name(owner)),
         units=() if request.no_units else _units(context, volume, request.units) or old.units,
+        paused=old.paused and not request.no_units,
     )
 
 

@@ -17,6 +17,7 @@ from vastskyd.manager.rules.attachment.move_state import failed_attempt, has_arr
 from vastskyd.manager.rules.attachment.uses import end_attach_jobs
 from vastskyd.manager.rules.hosts.maintenance import keep_on
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.services import check_not_paused
 from vastskyd.manager.state.uses import is_ending, live_uses, with_first_use
 from vastskyd.model.api.requests import MoveVolume
 from vastskyd.model.cluster.events import Severity
@@ -51,6 +52,7 @@ def move_volume(context: PlanningContext, request: MoveVolume) -> Job:
 
 
 def _check_movable(context: PlanningContext, volume: Volume, on: Attachment, head: Node) -> None:
+    check_not_paused(volume)
     has_failed = failed_attempt(on) and not (volume.shared or on.then)
     is_settled = on.state is AttachmentState.ATTACHED or has_failed
     is_awaited = volume.shared and context.running_jobs(JobKind.ATTACH, subject=volume.id)

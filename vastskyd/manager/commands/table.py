@@ -60,6 +60,7 @@ _COMMANDS: Mapping[type[Record], Command] = {
     requests.SetLayout: copies.set_layout,
     requests.ServeVolume: serving.serve_volume,
     requests.ServeMount: mounts.serve_mount,
+    requests.SetPaused: mounts.set_paused,
     requests.StopServing: serving.stop_serving,
     # Snapshots and clones
     requests.CreateSnapshot: snapshots.create_snapshot,

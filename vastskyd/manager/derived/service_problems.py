@@ -6,7 +6,7 @@ from vastskyd.manager.rules.attachment.companions import counterparts, may_need
 from vastskyd.manager.rules.attachment.mounts import separated_from
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.groups.heads import head_of, name_to_move
-from vastskyd.manager.state.services import restart_log, service_report
+from vastskyd.manager.state.services import is_paused, restart_log, resume_command, service_report
 from vastskyd.manager.state.space.shortage import list_names
 from vastskyd.model.api.problems import ProblemKind
 from vastskyd.model.api.views import Problem, SubjectType
@@ -46,6 +46,12 @@ def _separation_hint(context: PlanningContext, service: Volume, mount: Volume) -
 
 def service_problems(context: PlanningContext, volume: Volume) -> Iterator[Problem]:
     yield from _separations(context, volume)
+    if is_paused(volume):
+        yield Problem.of(
+            ProblemKind.SERVICE_PAUSED,
+            message=f"volume {volume.name} is paused, so its units are neither started nor watched",
+            hint=f"when the work on it is done, run {resume_command(volume)}",
+        ).concerning(SubjectType.VOLUME, volume.id, volume.name)
     report = service_report(context, volume)
     if report is None or volume.attachment is None:
         return

@@ -475,4 +475,5 @@ def service_view(context: PlanningContext, volume: Volume) -> ServiceView | None
         restarted_s=restarts.time_s,
         restart_cause=restarts.cause,
         pending_unit=report.pending,
+        paused=serving.paused,
     )

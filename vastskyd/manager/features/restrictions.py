@@ -148,6 +148,7 @@ def _leaves_record_alone(request: r.ChangeRequest) -> bool:
         r.AddShareUser, r.RemoveShareUser, r.ServeMount, r.ServeVolume, r.SetFollow, r.SetForGuest,
         r.SetLabels, r.SetLocalCopy, r.SetShare, r.SetShared, r.SetSharePassword,
         r.SetSnapshotSchedule, r.SetStandby, r.SetVolumeCache, r.SetVolumeClass, r.ShareVolume,
+        r.SetPaused,
     )  # fmt: skip
     return _frees_its_place(request) or not isinstance(request, (*of_data, *of_settings))
 

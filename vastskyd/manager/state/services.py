@@ -6,6 +6,7 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import volume_status
 from vastskyd.model.cluster.records import Attachment, AttachmentState, Volume, VolumeState
 from vastskyd.model.cluster.serving import ServiceState
+from vastskyd.model.errors import ConflictError
 from vastskyd.model.state.restarts import RestartReport
 from vastskyd.model.state.service_report import ServiceReport
 
@@ -35,9 +36,25 @@ def service_state(context: PlanningContext, volume: Volume) -> ServiceState:
         return ServiceState.STARTING  # the change may yet be undone
     if report.problem:
         return ServiceState.FAILED
+    if volume.serving.paused and report.ready:
+        return ServiceState.PAUSED
     is_creating = volume.serving.mount is not None and volume.serving.mount.create
     is_waiting = is_creating or (volume.serving.store is not None and not report.objects)
     return ServiceState.SERVING if report.ready and not is_waiting else ServiceState.STARTING
+
+
+def is_paused(volume: Volume) -> bool:
+    return volume.serving is not None and volume.serving.paused
+
+
+def resume_command(volume: Volume) -> str:
+    return f"`vastskyctl volume serve {volume.name} --resume`"
+
+
+def check_not_paused(volume: Volume, alternative: str = "") -> None:
+    if is_paused(volume):
+        hint = f"run {resume_command(volume)}{alternative and ', or '}{alternative}"
+        raise ConflictError(f"volume {volume.name} is paused", hint=hint)
 
 
 def is_stopped(volume: Volume) -> bool:

@@ -82,7 +82,7 @@ _ROWS: Final[Mapping[tuple[type[Record], ...], RequestClass]] = {
         r.ServeVolume, r.SetBackupSchedule, r.SetCopies, r.SetForGuest, r.SetLayout, r.SetLocalCopy,
         r.SetProtected, r.SetShare, r.SetShared, r.SetSharePassword, r.SetSnapshotSchedule,
         r.SetStandby, r.SetVolumeCache, r.SetVolumeClass, r.SetVolumeTransport,
-        r.ShareVolume, r.StopServing, r.UnshareVolume, r.UpdateStandby,
+        r.SetPaused, r.ShareVolume, r.StopServing, r.UnshareVolume, r.UpdateStandby,
     ): RequestClass(_VOLUME, _never),
     (r.EndShareSessions, r.ListShareSessions): RequestClass(_VOLUME, _never),
     (r.DeleteShare, r.DeleteVolume, r.RollBackVolume): RequestClass(_VOLUME, _always),

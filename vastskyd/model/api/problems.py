@@ -436,6 +436,13 @@ class ProblemKind(StrEnum):
         " head. The warning ends an hour after the last restart, or when the volume moves.",
         phrases=("keep being restarted on",),
     )
+    SERVICE_PAUSED = Row(
+        "service-paused",
+        Severity.WARNING,
+        Remedy.SERVICES,
+        "A service is paused, so no head starts or watches its units, even after a failover.",
+        phrases=("is paused, so",),
+    )
     SERVICE_START_SLOW = Row(
         "service-start-slow",
         Severity.WARNING,

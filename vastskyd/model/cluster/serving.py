@@ -31,6 +31,7 @@ class ServiceState(StrEnum):
     STARTING = "starting"  # also while changed settings are applied
     SERVING = "serving"
     STALLED = "stalled"  # the address is withdrawn, because writes wait for a quorum
+    PAUSED = "paused"  # mounted and at its address; the head neither starts nor watches the units
     FAILED = "failed"  # the head keeps retrying
     UNKNOWN = "unknown"  # the head is unreachable, or its release does not report services
 
@@ -138,6 +139,8 @@ class Serving(SparseRecord):
     store: StorePart | None = None
     host_network: bool = False
     """Whether the address and the units stay in the head's network namespace."""
+    paused: bool = False
+    """Whether heads leave the units as they are. Only a volume with units can be paused."""
 
     def __repr__(self) -> str:
         return repr_without(self, "secret")
@@ -157,6 +160,11 @@ class Serving(SparseRecord):
             return ("objects", "index") if self.store.database else ("objects",)
         members = ("winbind", "nss") if self.domain else ()
         return () if self.share is None else (*self.share.protocols, *members)
+
+    @property
+    def managed_units(self) -> tuple[str, ...]:
+        """The units that the head starts and watches."""
+        return () if self.paused else self.units
 
     @property
     def domain(self) -> Domain | None:

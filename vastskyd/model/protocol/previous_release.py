@@ -13,7 +13,7 @@ NEW: Final[frozenset[str]] = frozenset({"AdoptStore.force", "NoteFenced.with_dev
     "ShareVolume.force_address", "SetShare.force_address", "CreateStore.force_address",
     "AdoptStore.force_address", "SetStore.force_address",
     "NewShare.force_address", "NewStore.force_address", "NewShare.path",
-    "CreateShare.path", "ShareVolume.path", "SetShare.path",
+    "CreateShare.path", "ShareVolume.path", "SetShare.path", "SetPaused",
 }  # fmt: skip
 """The requests ("Type"), fields ("Type.field") and enum members ("Type.value") that it lacks, at
 any depth of a request. They are refused until all hosts are upgraded: manager/state/upgrade.py."""

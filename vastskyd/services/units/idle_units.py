@@ -22,7 +22,7 @@ async def problem(
     systemd: Systemd | PolledUnits,
     proc: Path,
 ) -> str:
-    units = volume.serving.units
+    units = volume.serving.managed_units
     if not units or not all(states[each].exited for each in units):
         return ""
     pids = [states[each].pid for each in plan.in_namespace(volume)]

@@ -207,6 +207,7 @@ class ServedSteps:
     still make the volume reachable. `cut`: its clients were disconnected for good. `programs` are
     other users of the mount. `starts` counts the attempts to start the services, and
     `starting_until_s` is the end of a slow one. `stopping_until_s` is that of a slow stop.
+    `is_paused`: the steps other than the user's units run; `running` is then only about those.
     """
 
     opened: list[tuple[Block, str]] = field(default_factory=list)
@@ -222,6 +223,7 @@ class ServedSteps:
     sessions: list[tuple[int, ShareSession]] = field(default_factory=list)
     used_bytes: int = 0
     old_acls: bool = False
+    is_paused: bool = False
 
     @property
     def may_answer(self) -> bool:

@@ -4,6 +4,7 @@ They survive the end of vastskyd. The state is in `KernelState.served` and `Kern
 """
 
 import asyncio
+import dataclasses
 from collections.abc import Sequence
 from contextlib import suppress
 
@@ -58,6 +59,8 @@ class FakeVolumeTarget:
                 return ServiceStatus()
             if steps.cut:
                 return ServiceStatus(disconnected=True)
+            if served.serving.paused and steps.is_paused:
+                steps = dataclasses.replace(steps, running=True, restarts=0)
             is_damaged = volume in self._kernel.needs_fsck
             has_index = served.objects is None or self._gateways.has_index(served.objects)
             size_bytes = 0 if served.serving.store else served.size_bytes
@@ -193,7 +196,7 @@ class FakeVolumeTarget:
         return f"the head has lost its own address in {network}" if is_lost else ""
 
     def _idle(self, volume: ServedVolume) -> str:
-        units = volume.serving.units
+        units = volume.serving.managed_units
         return "no program runs" if units and self._kernel.idle_units.issuperset(units) else ""
 
     def _check_change(self, old: ServedVolume, new: ServedVolume) -> None:
@@ -262,16 +265,18 @@ class FakeVolumeTarget:
         if volume.serving.mount is not None:
             await _access(block := self._kernel.find(volume.device))
             await _check_part(block, volume)
-        if self._kernel.service_start_s and not steps.running:
+        if self._kernel.service_start_s and not (steps.running or volume.serving.paused):
             now_s = asyncio.get_running_loop().time()
             steps.starting_until_s = steps.starting_until_s or now_s + self._kernel.service_start_s
             await asyncio.sleep(steps.starting_until_s - now_s)
         if steps.job is not job:
             raise DeviceError("the start was cancelled")
         steps.starting_until_s = 0.0
-        steps.starts += 1
-        steps.running = not self._failure(volume)
-        if not steps.running:
+        steps.is_paused = volume.serving.paused and not self._failure(volume)
+        if not steps.is_paused:
+            steps.starts += 1
+            steps.running = not self._failure(volume)
+        if not (steps.running or steps.is_paused):
             is_common = volume.volume in self._kernel.needs_fsck
             raise (CommonFaultError if is_common else DeviceError)(self._failure(volume))
         steps.reachable = True
@@ -284,7 +289,7 @@ class FakeVolumeTarget:
             return problem
         if kernel.rejected_options.intersection(volume.serving.mount_options):
             return "cannot mount the file system: bad option"
-        failed = [unit for unit in volume.serving.units if unit in kernel.broken_units]
+        failed = [unit for unit in volume.serving.managed_units if unit in kernel.broken_units]
         failed += [each for each in volume.serving.servers if each in kernel.missing_packages]
         failed += [n.name for n in service_needs(volume.serving) if n.name in kernel.not_installed]
         return f"{failed[0]} has failed" if failed else ""

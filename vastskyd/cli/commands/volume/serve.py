@@ -43,7 +43,11 @@ _PAUSE_S = 0.25
 @option("--no-units", field=requests.ServeMount.no_units, is_flag=True)
 @option("--host-network/--no-host-network", field=requests.ServeMount.host_network, default=None)
 @option("--gateway", field=requests.ServeMount.gateway, metavar="ADDRESS")
-@option("--no-wait", is_flag=True, help="With --mount, do not wait until the services run.")
+@option("--pause", is_flag=True, help="Leave the units as they are, so that you can stop, upgrade"
+        " and start them by hand. After a failover, they are not started.")  # fmt: skip
+@option("--resume", is_flag=True, help="End a pause, and start the units that do not run.")
+@option("--no-wait", is_flag=True, help="With --mount, --pause or --resume, do not wait until the"
+        " head has applied the change.")  # fmt: skip
 @option("--stop", is_flag=True, help="Stop serving the volume, disconnect any clients, and delete"
         " the service's settings. Prints the command that restores them.")  # fmt: skip
 @option("-y", "--yes", is_flag=True, help="With --stop, do not ask for confirmation on a terminal.")
@@ -55,6 +59,8 @@ def serve(
     force_address: bool,
     no_address: bool,
     mount: bool,
+    pause: bool,
+    resume: bool,
     stop: bool,
     yes: bool,
     options: RequestOptions,
@@ -80,10 +86,14 @@ def serve(
       vastskyctl volume serve db --mount --mkfs --owner db --unit my-db.service
       vastskyctl volume serve db --mount --address 192.0.2.11/24 --host-network
       vastskyctl volume serve db --mount --mount-point /var/lib/my-db
+      vastskyctl volume serve db --pause
       vastskyctl volume serve data --stop
 
-    With --json: ServedAt; ServiceView with --mount; Done with --stop.
+    With --json: ServedAt; ServiceView with --mount, --pause or --resume; Done with --stop.
     """
+    if pause or resume:
+        others = (initiators, address, force_address, no_address, stop, pause and resume)
+        _check_alone("--pause" if pause else "--resume", others, of_mount)
     if stop and (initiators or no_address or mount):
         raise click.UsageError(
             "--stop cannot be combined with --initiator, --no-address or --mount"
@@ -99,12 +109,21 @@ def serve(
     with connect() as client:
         if stop:
             _stop(client, name, options, ask=not yes and interactive())
+        elif pause or resume:
+            pausing = requests.SetPaused(volume=name, paused=pause)
+            _set_paused(client, options.apply(pausing), wait=not options.no_wait)
         elif mount:
             mounting = requests.ServeMount(volume=name, **addressing, **of_mount)
             _mount(client, options.apply(mounting), wait=not options.no_wait)
         else:
             export = requests.ServeVolume(volume=name, initiators=initiators, **addressing)
             _export(client, options.apply(export))
+
+
+def _check_alone(name: str, others: tuple[object, ...], of_mount: dict[str, Any]) -> None:
+    is_set = any(each not in (None, False, ()) for each in (*others, *of_mount.values()))
+    if is_set or of_mount["host_network"] is not None:
+        raise click.UsageError(f"{name} cannot be combined with other changes")
 
 
 def _check_mount_options(mount: bool, initiators: tuple[str, ...], values: dict[str, Any]) -> None:
@@ -164,7 +183,9 @@ def _mount(client: Client, request: requests.ServeMount, *, wait: bool) -> None:
     if request.dry_run:
         print_accepted()
         return
-    view, service = _await_start(client, request) if wait else _service(client, request.volume)
+    view, service = _service(client, request.volume)
+    if wait:
+        view, service = _await_start(client, view, service, mkfs=request.mkfs)
     try:
         if done.changed and service.undone:
             raise FailedError(
@@ -180,12 +201,27 @@ def _mount(client: Client, request: requests.ServeMount, *, wait: bool) -> None:
         summarize(_outcome(view, service))
 
 
+def _set_paused(client: Client, request: requests.SetPaused, *, wait: bool) -> None:
+    client.ask(request, requests.Done)
+    if request.dry_run:
+        print_accepted()
+        return
+    view, service = _service(client, request.volume)
+    if wait:
+        view, service = _await_start(client, view, service)
+    if wants_json():
+        print_json(service)
+    if wait:
+        _check_started(client, view, service)
+    if not wants_json():
+        summarize(_outcome(view, service))
+
+
 def _await_start(
-    client: Client, request: requests.ServeMount
+    client: Client, view: views.VolumeView, service: views.ServiceView, *, mkfs: bool = False
 ) -> tuple[views.VolumeView, views.ServiceView]:
     began_s = time.monotonic()
-    view, service = _service(client, request.volume)
-    may_check, is_explained = request.mkfs and view.protected, False
+    may_check, is_explained = mkfs and view.protected, False
     deadline_s = began_s + START_WAIT_S + (blank_check_s(view.size_bytes) if may_check else 0)
     while service.state is ServiceState.STARTING and time.monotonic() < deadline_s:
         if may_check and not is_explained and time.monotonic() >= began_s + _QUIET_S:
@@ -232,11 +268,17 @@ def _check_started(client: Client, view: views.VolumeView, service: views.Servic
         raise FailedError(f"{message}: {service.problem}", hint=hint)
     if service.state is ServiceState.STARTING and (problem := _follower_problem(client, view)):
         raise FailedError(f"{message}: {problem}", hint=hint)
-    if service.state not in (ServiceState.SERVING, ServiceState.STOPPED):
+    if service.state not in (ServiceState.SERVING, ServiceState.PAUSED, ServiceState.STOPPED):
+        if service.paused:
+            message = f"volume {view.name} is not paused on {view.head}"
         raise BusyError(f"{message} yet: its state is {service.state}", hint=hint)
 
 
 def _outcome(view: views.VolumeView, service: views.ServiceView) -> str:
+    if service.paused:
+        is_applied = service.state is ServiceState.PAUSED
+        paused = f"is paused on {view.head}" if is_applied else "will be paused"
+        return f"volume {view.name} {paused}: its units are neither started nor watched"
     where = f"at {service.mount_point}"
     where += f", with {', '.join(service.units)}" if service.units else ""
     where += f", address {service.address}" if service.address else ""

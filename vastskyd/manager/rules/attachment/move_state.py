@@ -104,7 +104,7 @@ def _runs(context: PlanningContext, volume: Volume) -> bool:
     if report is None or report.starting or has_client_link(context, volume, on.head) is False:
         return False
     expected = ServiceState.FAILED if report.idle and report.ready else ServiceState.SERVING
-    return service_state(context, volume) is expected
+    return service_state(context, volume) in (expected, ServiceState.PAUSED)
 
 
 def waits_for_legs(context: PlanningContext, volume: Volume) -> bool:

@@ -344,6 +344,17 @@ class ServeMount(ChangeRequest):
     `tune2fs -Q`. API: Omit it to keep the current list."""
 
 
+class SetPaused(ChangeRequest):
+    """Pauses or resumes the management of a volume's units. The service's state is `paused` once
+    the head has applied the pause."""
+
+    volume: str
+    paused: bool
+    """While a service is paused, its head neither starts nor watches the units, and the volume
+    cannot be moved. If the head crashes or shuts down, the next one mounts the volume and adds the
+    address, but starts no unit. Resuming starts the units that do not run, and restarts none."""
+
+
 class StopServing(ChangeRequest):
     """Stops a volume's iSCSI export, or stops its services and unmounts it. Any clients are
     disconnected."""

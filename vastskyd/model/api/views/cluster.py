@@ -137,6 +137,8 @@ class ServiceStates(Record):
     """A step has failed."""
     unknown: int = 0
     """The head is unreachable."""
+    paused: int = 0
+    """The head neither starts nor watches the units."""
 
 
 class ClusterStatus(Record):

@@ -157,7 +157,8 @@ class ServiceView(Record):
     """How the volume is served."""
     state: ServiceState
     """`stopped` while the volume is detached, `stalled` while its address is withdrawn because
-    writes wait, and `unknown` while its head is unreachable."""
+    writes wait, `paused` while its head neither starts nor watches the units, and `unknown` while
+    its head is unreachable."""
     address: str
     """The floating address with its prefix length; empty if there is none."""
     gateway: str
@@ -188,6 +189,8 @@ class ServiceView(Record):
     """Its cause."""
     pending_unit: str = ""
     """The unit that the head is waiting for, if a start or stop takes more than ten seconds."""
+    paused: bool = False
+    """Whether the service is paused, whatever its state is."""
 
 
 class UserView(Record):
