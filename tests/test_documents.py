@@ -205,7 +205,7 @@ def test_port_table_matches_the_code() -> None:
 
 
 def test_lvm_filter_rejects_all_mapped_devices_except_volumes() -> None:
-    example = (TOP / "docs/guide/mounting.md").read_text().split("global_filter")[1].split("}")[0]
+    example = (TOP / "docs/guide/volumes.md").read_text().split("global_filter")[1].split("}")[0]
     rejected = re.compile("|".join(each for _, each in re.findall(r'"r(.)(.+?)\1"', example)))
     source = Path(device_names.__file__).read_text()
     kinds = set(re.findall(r'"vastsky-([a-z]+)-', source))

@@ -51,7 +51,7 @@ def stands_alone(cluster: Cluster, *names: str) -> bool:
 def fstab_entry(volume: str, place: str, *, with_unit: bool) -> str:
     """Returns the documented fstab line for another volume, with the mount timeout reduced from
     90 s to 30 s."""
-    page = ROOT / "docs" / ("man/vastsky-attach.7.md" if with_unit else "guide/mounting.md")
+    page = ROOT / "docs" / ("man/vastsky-attach.7.md" if with_unit else "guide/volumes.md")
     (line,) = re.findall(r"^ *(/dev/vastsky/data /srv/data .+)$", page.read_text(), re.M)
     return (
         line.replace("/srv/data", place)

@@ -51,11 +51,9 @@ ASSUMED = {
     "domain-shares": {"share adopt": "volume clone docs docs-monday"},
     "iscsi": {"": DATA},
     "kubernetes": {"": f"{NAS}; {CLAIM}; backup create pvc-0f3c2a9e"},
-    "mounting": {"": DATA},
     "objects": {"backup create": NAS},
     "parity": {"": DATA},
     "placement": {"": "volume create vm18 1G; disk set host1-0 host2-0 host3-0 --class hdd"},
-    "policies": {"": NAS},
     "services": {"volume serve shop": "volume create shop 1G --attach head1;"
                  " volume serve shop --mount --mkfs --owner mysql"},
     "shares": {"share user remove": "share user add docs bob",
@@ -66,7 +64,7 @@ ASSUMED = {
                   "volume attach": "snapshot create data@monday"},
     "thin-provisioning": {"volume detach": "volume attach data"},
     "virtual-machines": {"volume set vm1-data": "volume create vm1-data 1G --for-guest --shared"},
-    "volumes": {"": "volume create old 1G"},
+    "volumes": {"": f"{NAS}; volume create old 1G"},
 }  # fmt: skip
 
 

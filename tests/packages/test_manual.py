@@ -16,7 +16,7 @@ QUESTIONS = {
     "which kernel do I need": "guide/planning.html#choosing-a-kernel",
     "can I run a cluster with two hosts": "guide/planning.html#two-hosts-and-a-tiebreaker",
     "replace a disk": "guide/disks.html#replacing-a-failed-disk",
-    "make a mount fail over": "guide/mounting.html#a-mount-that-fails-over",
+    "make a mount fail over": "guide/volumes.html#a-mount-that-fails-over",
     "upgrade": "guide/upgrading.html#upgrading",
     "remove a host": "guide/maintenance.html#removing-a-host",
     "silent corruption": "guide/damaged-data.html#silent-corruption",

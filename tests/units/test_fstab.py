@@ -9,7 +9,7 @@ from tests.fstab_generator import generated
 from vastskyd.cli.commands.volume.local_attach import leave, take
 
 ROOT = Path(__file__).resolve().parents[2]
-PAGES = ("docs/man/vastsky-attach.7.md", "docs/guide/mounting.md")
+PAGES = ("docs/man/vastsky-attach.7.md", "docs/guide/volumes.md")
 LINES = sorted(
     {
         line.strip()
