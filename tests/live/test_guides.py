@@ -51,9 +51,9 @@ ASSUMED = {
     "domain-shares": {"share adopt": "volume clone docs docs-monday"},
     "iscsi": {"": DATA},
     "kubernetes": {"": f"{NAS}; {CLAIM}; backup create pvc-0f3c2a9e"},
+    "layouts": {"": f"{DATA}; volume create vm18 1G; disk set host1-0 host2-0 host3-0 --class hdd",
+                "volume create data": DROP, "volume detach": "volume attach data"},
     "objects": {"backup create": NAS},
-    "parity": {"": DATA},
-    "placement": {"": "volume create vm18 1G; disk set host1-0 host2-0 host3-0 --class hdd"},
     "services": {"volume serve shop": "volume create shop 1G --attach head1;"
                  " volume serve shop --mount --mkfs --owner mysql"},
     "shares": {"share user remove": "share user add docs bob",
@@ -62,7 +62,6 @@ ASSUMED = {
                   "snapshot create --atomic": "volume create mail 1G; volume create spool 1G",
                   "snapshot create db": GROUP,
                   "volume attach": "snapshot create data@monday"},
-    "thin-provisioning": {"volume detach": "volume attach data"},
     "virtual-machines": {"volume set vm1-data": "volume create vm1-data 1G --for-guest --shared"},
     "volumes": {"": f"{NAS}; volume create old 1G"},
 }  # fmt: skip
