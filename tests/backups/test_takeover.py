@@ -29,7 +29,7 @@ from vastskyd.simulator.world import World
 
 pytestmark = pytest.mark.long
 
-GUIDE = Path(__file__).parents[2] / "docs/guide/second-site.md"
+GUIDE = Path(__file__).parents[2] / "docs/guide/backups.md"
 GRAINS = 16
 
 

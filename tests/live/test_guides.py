@@ -95,6 +95,8 @@ def examples(page: Path) -> list[tuple[str, list[str]]]:
     """Returns each command with the output that the page shows, which needs a prompt."""
     found: list[tuple[str, list[str]]] = []
     for block in re.findall(r"^ *```.*?\n(.*?)^ *```", page.read_text(), re.M | re.S):
+        if re.match(r" *site\d# ", block):  # tests/backups/test_takeover.py has two clusters
+            continue
         output = None
         for line in block.splitlines():
             prompt = re.match(r" *\w*# vastskyctl ", line)
@@ -114,10 +116,9 @@ def pattern_of(line: str) -> str:
     return " +".join(words)
 
 
-# These need two clusters, or commands on particular hosts. tests/backups/test_takeover.py,
-# tests/sim/test_*_guide.py, tests/node/test_reinstallation.py, test_pair.py and the guest tests
-# test_recipe_*_lab.py run them.
-ELSEWHERE = ("second-site", "recovery", "troubleshooting", "applications", "two-hosts")
+# These need commands on particular hosts. tests/sim/test_*_guide.py, test_pair.py,
+# tests/node/test_reinstallation.py and the guest tests test_recipe_*_lab.py run them.
+ELSEWHERE = ("recovery", "troubleshooting", "applications", "two-hosts")
 PAGES = [p for p in sorted(DOCS.glob("guide/*.md")) if examples(p) and p.stem not in ELSEWHERE]
 
 
