@@ -47,7 +47,7 @@ def begin_upload(gateway, s3) -> socket.socket:
 def create_certificates(directory: Path) -> None:
     """Runs the guide's commands."""
     require_program("openssl", "openssl")
-    guide = (Path(__file__).parents[3] / "docs/guide/objects-standalone.md").read_text()
+    guide = (Path(__file__).parents[3] / "docs/guide/objects.md").read_text()
     script = re.search(r"new='openssl.*?(?=```)", guide, re.S)[0].rstrip()
     script += " -addext subjectAltName=IP:127.0.0.1"
     subprocess.run(["sh", "-ec", script], cwd=directory, check=True, capture_output=True)
