@@ -114,11 +114,11 @@ sub options {
 sub on_add_hook ($class, $storeid, $scfg, @) {
     my $lvm = eval { run($QUERY_S, qw(lvmconfig devices)) } // '';
     warn "LVM may activate the contents of guests' disks: set global_filter on each node,"
-        . " as in /usr/share/doc/vastskyd/guide/proxmox.md\n"
+        . " as in /usr/share/doc/vastskyd/guide/virtual-machines.md\n"
         if $lvm !~ /vastsky-guest|use_devicesfile=1/;
     my $nodes = eval { ctl($QUERY_S, qw(node list))->{nodes} } or warn $@;
     warn "no disk of this storage can be used on $_->{id}, whose kernel mishandles misaligned direct"
-        . " I/O: see /usr/share/doc/vastskyd/guide/proxmox.md\n"
+        . " I/O: see /usr/share/doc/vastskyd/guide/virtual-machines.md\n"
         for grep { $_->{kernel_fault} } ($nodes // [])->@*;
     return;
 }

@@ -354,7 +354,7 @@ done
 
 %files -n vastsky-proxmox
 %license LICENSE
-%doc docs/guide/proxmox.md
+%doc docs/guide/virtual-machines.md
 %{_datadir}/perl5/PVE/
 
 %files -n vastsky-libvirt
