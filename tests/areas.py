@@ -84,10 +84,12 @@ AREAS = {
         " /test_transient_errors_",
     ),
     "failover": Area(
-        "vastskyd/head/ attachment quorum.py kill_writers.py kernel/stacks/ maintenance.py",
+        "vastskyd/head/ attachment quorum.py kill_writers.py kernel/stacks/ maintenance.py"
+        " silences.py",
         "/test_fencing_ /test_fenced_users_"
         " /test_matrix_head_ /test_full_head_ /test_matrix_two_ /test_matrix_maintenance_"
-        " /test_pause_table_ /test_overload_ /test_transport_pauses_ /test_remedies_hosts_",
+        " /test_pause_table_ /test_overload_ /test_transport_pauses_ /test_remedies_hosts_"
+        " /test_silent_heads_lab",
     ),
     "managers": Area(
         "vastskyd/manager/ vastskyd/store/ vastsky-etcd",
