@@ -75,7 +75,7 @@ async def test_session_is_quiet_only_without_keepalives(lab: Lab, is_cut_off: bo
         end_s = now_s() + 2.5
         await until(lambda: now_s() > end_s)
         assert manager.hub.end_quiet_session(S1) is None
-        assert manager.hub.connected() == {S1}
+        assert (manager.hub.connected(), quiet) == ({S1}, [])
         return
     drop_all_packets(raw.writer.get_extra_info("socket"))
     await until(lambda: quiet)

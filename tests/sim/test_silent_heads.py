@@ -5,15 +5,16 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
-from tests.sim import silence_storm
+from tests.sim import runs, silence_storm
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.moves import HEADS, KINDS, SOURCE, must, runs_on, three_hosts, until_on
+from tests.sim.pair.site import PairSite
 from tests.sim.served import ADDRESS, UNIT, steps_on
 from tests.sim.shapes import simulate, simulated
 from tests.tiers import long_except
 from vastskyd.model.api import requests
 from vastskyd.model.protocol.levels import LEVEL
-from vastskyd.model.protocol.peer_requests import CheckSilence
+from vastskyd.services.neighbours import ROUNDS_S
 from vastskyd.simulator import peers
 
 LEADER, FOLLOWER, THIRD = "n1", "n2", "n3"
@@ -43,6 +44,10 @@ async def settle(cluster) -> None:
 async def serve(cluster, head: str = FOLLOWER) -> None:
     await add(cluster, "v", head, SERVICE)
     await settle(cluster)
+
+
+def peers_of(cluster, host: str) -> peers.SimPeers:
+    return cluster.world.daemons[host].ports.peers
 
 
 async def cut_off(cluster, host: str, for_s: float) -> None:
@@ -127,6 +132,25 @@ async def test_head_that_was_only_silent_becomes_a_standby_head_again(cluster, h
     assert await cluster.checker.read(head, "v", 1)
 
 
+@simulated(steady)
+async def test_announcements_outlast_the_former_heads_withdrawal(cluster) -> None:
+    await serve(cluster)
+    await asyncio.sleep(0.95)  # for the earliest verdict
+    cluster.world.partition(FOLLOWER)
+    await until_moved(cluster, FOLLOWER, FAST_S)
+    former = steps_on(cluster, FOLLOWER)
+    assert former.reachable
+    await cluster.until("it is withdrawn", ROUNDS_S[-1] - 2, lambda: not former.reachable)
+
+
+@simulated(steady)
+async def test_silent_host_can_be_declared_failed(cluster) -> None:
+    await settle(cluster)
+    cluster.world.power_cut(THIRD)
+    await asyncio.sleep(FAST_S)
+    await cluster.ask(requests.FailNode(node=THIRD))
+
+
 @pytest.mark.parametrize("seed", long_except(range(1, 13), 1))
 def test_storm(seed: int) -> None:
     silence_storm.run(seed)
@@ -172,9 +196,10 @@ async def test_plain_device_does_not_keep_a_share(cluster) -> None:
 async def test_raised_failover_delay_applies_to_services(cluster) -> None:
     for member in cluster.members.values():
         member.retune(replace(cluster.policy, failover_delay_s=6.0), cluster.tuning)
-    await serve(cluster)
-    await cut_off(cluster, FOLLOWER, 11)
-    assert await owners_later(cluster) == [FOLLOWER]
+    await serve(cluster, LEADER)
+    await cut_off(cluster, LEADER, 5)
+    assert await owners_later(cluster) == [LEADER]
+    assert cluster.world.shared.leader == LEADER
 
 
 @pytest.mark.parametrize("kind", ["service", "share"])
@@ -240,7 +265,7 @@ async def test_one_witness_that_reaches_the_head_prevents_a_verdict(cluster, rea
         for number in range(len(cluster.world.hosts[FOLLOWER].addresses)):
             network.cut_data(host, FOLLOWER, number)
     await asyncio.sleep(5.5)
-    assert FOLLOWER in cluster.world.daemons[LEADER].ports.peers.connected()
+    assert FOLLOWER in peers_of(cluster, LEADER).connected()
 
 
 @simulated(steady)
@@ -253,21 +278,45 @@ async def test_starved_daemon_gets_no_verdict(cluster) -> None:
     assert await owners_later(cluster) == [FOLLOWER]
 
 
-@simulated(steady)
-async def test_no_verdict_without_a_witness_of_this_release(cluster, monkeypatch) -> None:
+@simulated(lambda: steady(4))
+async def test_no_verdict_with_a_witness_of_the_previous_release(cluster, monkeypatch) -> None:
     await serve(cluster)
-    own = cluster.world.daemons[LEADER].ports.peers
-    asked, call = [], own.call
-
-    async def record(node, request, timeout_s):
-        asked.append(type(request))
-        return await call(node, request, timeout_s)
-
-    monkeypatch.setattr(own, "call", record)
-    monkeypatch.setattr(own, "older", lambda: {THIRD: LEVEL - 1})
+    monkeypatch.setattr(peers_of(cluster, LEADER), "older", lambda: {"n4": LEVEL - 1})
     await cut_off(cluster, FOLLOWER, 5.5)
     assert await owners_later(cluster) == [FOLLOWER]
-    assert CheckSilence not in asked
+
+
+@simulated(steady)
+async def test_no_verdict_without_a_witness(cluster) -> None:
+    await serve(cluster)
+    cluster.world.power_cut(THIRD)
+    await asyncio.sleep(10)
+    cluster.world.partition(FOLLOWER)
+    await asyncio.sleep(5.5)
+    assert FOLLOWER in peers_of(cluster, LEADER).connected()
+
+
+def test_standby_manager_is_not_powered_off_any_sooner() -> None:
+    async def main() -> None:
+        site = PairSite(stores=1)
+        await site.set_up(volumes=False)
+        site.world.partition(site.standby)
+        await asyncio.sleep(5.5)
+        assert site.standby in peers_of(site, site.manager).connected()
+
+    runs.run(main(), 600)
+
+
+@simulated(steady)
+async def test_verdict_ends_when_the_head_connects_again(cluster) -> None:
+    """Otherwise the following restart of its vastskyd would count as a silence."""
+    await add(cluster, "log", FOLLOWER, PLAIN)
+    await serve(cluster)
+    await cut_off(cluster, FOLLOWER, 4.5)
+    await asyncio.sleep(2)
+    await cluster.ask(requests.SetStandby(volume="log", heads=()))
+    cluster.world.kill_daemon(FOLLOWER, 2)
+    assert await owners_later(cluster) == [FOLLOWER]
 
 
 @simulated(steady)

@@ -102,7 +102,7 @@ MUTANTS = (
     mutant(
         "history-below-disks",
         "a clock in the past starts an earlier history",
-        "vastskyd/manager/leadership/supervisor.py",
+        "vastskyd/manager/leadership/rivals.py",
         ("History(number=d.history)", "History()"),
         "tests/sim/test_wrong_clocks.py::test_new_history_is_later_than_those_on_the_disks",
     ),

@@ -25,7 +25,7 @@ MUTANTS = (
             "if host is None or not (asked := self._witnesses(node, records)):",
             "if (asked := self._witnesses(node, records)) is None or host is None:",
         ),
-        _TESTS + "no_verdict_without_a_witness_of_this_release",
+        _TESTS + "no_verdict_without_a_witness",
     ),
     mutant(
         "silence-late-witness",
@@ -38,8 +38,22 @@ MUTANTS = (
         "silence-older-witness",
         "hosts of the previous release get a request that they do not know",
         _SILENCES,
-        (", *self._peers.older()}", "}"),
-        _TESTS + "no_verdict_without_a_witness_of_this_release",
+        ("if not self._peers.older().keys().isdisjoint(asked):", "if False:"),
+        _TESTS + "no_verdict_with_a_witness_of_the_previous_release",
+    ),
+    mutant(
+        "silence-in-a-pair",
+        "a shorter outage powers the standby manager's host off",
+        _SILENCES,
+        ("[] if is_paired else ", ""),
+        _TESTS + "standby_manager_is_not_powered_off_any_sooner",
+    ),
+    mutant(
+        "silence-outlives-session",
+        "a restart of vastskyd counts as the silence that preceded it",
+        _SILENCES,
+        ("self._timeouts_s.pop(node, None)", "pass"),
+        _TESTS + "verdict_ends_when_the_head_connects_again",
     ),
     mutant(
         "silence-short-test",
@@ -65,8 +79,8 @@ MUTANTS = (
     mutant(
         "silence-raised-delay",
         "services ignore a raised failover delay",
-        _RULE,
-        ("context.policy.failover_delay_s > Policy().failover_delay_s", "False"),
+        _SILENCES,
+        ("not self.is_off and ", ""),
         _TESTS + "raised_failover_delay_applies_to_services",
     ),
     mutant(

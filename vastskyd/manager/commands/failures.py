@@ -32,7 +32,8 @@ def fail_disk(context: PlanningContext, request: FailDisk) -> None:
 
 def fail_node(context: PlanningContext, request: FailNode) -> None:
     node = context.records.node(request.node)
-    if context.node_status[node.id].unreachable_s(context.monotonic_s) == 0:
+    status = context.node_status[node.id]
+    if not (status.is_silent or status.unreachable_s(context.monotonic_s)):
         raise ConflictError(
             f"node {node.id} is reachable",
             hint=(

@@ -6,9 +6,9 @@ import math
 from collections.abc import Awaitable, Callable
 
 from vastskyd.manager.state.access import access_of
-from vastskyd.manager.state.cluster_state import ClusterState
+from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.model.api import requests, views
-from vastskyd.model.cluster.histories import latest
+from vastskyd.model.cluster.histories import History, latest, next_history
 from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.errors import ConflictError, NotLeadingError, SupersededError
 from vastskyd.model.ids import NodeId
@@ -32,6 +32,7 @@ class Rivals:
         self.superseded: SupersededError | None = None
         self.found = asyncio.Event()
         self.search: Callable[[ClusterState], Awaitable[None]] = lambda _: asyncio.sleep(0)
+        self._node = identity.node
         self._others = [each for each in identity.managers if each.node != identity.node]
         self._peers = peers
         self._clock = clock
@@ -64,6 +65,15 @@ class Rivals:
             self._running_s = self._clock.monotonic_s()
             why = f"{peer} reports that it was recovered, and that this host is not a member"
             self._supersede(why, f"run {_REJOIN.format(node=peer)}")
+
+    def set_history(self, records: Transaction, *, is_new: bool) -> None:
+        """Gives rebuilt records the latest known history, or a new one that follows all others."""
+        cluster, now_s = records.the_cluster(), self._clock.now_s()
+        history = latest(cluster.history, self.latest_history)
+        if is_new:
+            history = latest(history, *(History(number=d.history) for d in records.disks.values()))
+            history = next_history(history, self._node, now_s, cluster.sealing_key)
+        records.update(cluster, history=history)
 
     def _supersede(self, why: str, hint: str) -> None:
         self.superseded = SupersededError(f"the cluster has other managers: {why}", hint=hint)

@@ -23,6 +23,11 @@ class Policy(msgspec.Struct, frozen=True):
     smart: SmartLimits = msgspec.field(default_factory=SmartLimits)
 
     @property
+    def expects_stalls(self) -> bool:
+        """Whether the administrator has raised the failover delay."""
+        return self.failover_delay_s > Policy().failover_delay_s
+
+    @property
     def sent_to_nodes(self) -> tuple[object, ...]:
         """The settings that every node's desired state depends on."""
         rates = self.sync_rate_min_kib_s, self.sync_rate_max_kib_s

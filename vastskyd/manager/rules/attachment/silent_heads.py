@@ -13,16 +13,12 @@ from vastskyd.manager.rules.attachment.move_state import false_alarms
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import awaited_hosts
 from vastskyd.manager.state.groups.members import main_of
-from vastskyd.manager.state.policy import Policy
 from vastskyd.model.cluster.records import Attachment, Volume
 from vastskyd.model.ids import NodeId
 
 
 def leaves_at_once(context: PlanningContext, volume: Volume, on: Attachment) -> bool:
-    """An administrator who has raised the failover delay expects longer stalls."""
     if not (context.node_status[on.head].is_silent and volume.serving):
-        return False
-    if context.policy.failover_delay_s > Policy().failover_delay_s:
         return False
     # A new leader learns of abilities and false alarms from the first reports.
     if any(context.node_status[each].online for each in awaited_hosts(context)):
