@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from tests.metrics.catalogue import METRICS, OF_FEATURES
 from tests.metrics.recording import RULES, promtool
+from tools.docgen.metrics import METRICS, OF_FEATURES
 from vastskyd.manager.derived import service_metrics
 from vastskyd.node import gateway_metrics
 

@@ -2,7 +2,6 @@
 
 import asyncio
 
-from tests.metrics.catalogue import BY_HOST, METRICS
 from tests.metrics.host_fixtures import IO, of
 from tests.metrics.recording import promtool
 from tests.metrics.scraping import Scrape, Scraper, get_text
@@ -11,6 +10,7 @@ from tests.sim.backups import BACK_UP, add_target, status_of
 from tests.sim.cluster import TOGETHER, SimCluster
 from tests.sim.fixtures.volumes import attached
 from tests.sim.shapes import simulated
+from tools.docgen.metrics import BY_HOST, METRICS
 from vastskyd.model.api import requests
 from vastskyd.model.ca_change import CaChange
 from vastskyd.model.ids import NodeId

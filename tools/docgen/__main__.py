@@ -6,6 +6,7 @@ from tools.docgen.cli_manual import MANUAL_PAGE, with_commands
 from tools.docgen.dbus_manual import manual_page
 from tools.docgen.dbus_xml import documented_xml
 from tools.docgen.json_types import JSON_PAGE, with_types
+from tools.docgen.metrics import METRICS_PAGE, with_tables
 from tools.docgen.problems import DAEMON_PAGE, TROUBLESHOOTING_PAGE, with_index, with_problems
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -18,6 +19,7 @@ def documents() -> dict[Path, str]:
         ROOT / "packaging/org.vastsky.Vastsky1.xml": documented_xml(),
         MANUAL_PAGE: with_commands(MANUAL_PAGE.read_text()),
         JSON_PAGE: with_types(JSON_PAGE.read_text()),
+        METRICS_PAGE: with_tables(METRICS_PAGE.read_text()),
         DAEMON_PAGE: with_problems(DAEMON_PAGE.read_text()),
         TROUBLESHOOTING_PAGE: with_index(TROUBLESHOOTING_PAGE.read_text()),
     }
