@@ -54,7 +54,7 @@ def host(tmp_path, monkeypatch):
 )
 def test_the_servers_run_in_the_hosts_network_and_are_killed_by_fencing(host, changes, servers):
     host.do("serve", replace(INDEX, objects=replace(SERVICE, **changes)))
-    assert host.running == {"mount", "address", *servers.split()}
+    assert host.running == {"mount", "address", "host-tickle", *servers.split()}
     assert "IN_NAMESPACE=''" in (host.directory / "environment").read_text()
     assert stat.S_IMODE(host.directory.stat().st_mode) == 0o700
     status = host.do("status", ID)
@@ -86,7 +86,22 @@ def test_a_change_restarts_only_what_cannot_reload_it(host, changes, stopped):
 
 def test_the_address_follows_the_gateway_and_precedes_the_index(host):
     host.do("serve", INDEX)
-    assert host.log[:3] == ["start mount gateway", "start address", "start index"]
+    assert host.log[:3] == ["start mount gateway", "start address", "start index host-tickle"]
+
+
+def test_only_a_volume_with_the_address_records_its_clients(host):
+    host.do("serve", replace(INDEX, serving=replace(SERVING, address="")))
+    assert "host-tickle" not in host.running
+    host.do("serve", INDEX)
+    assert f"HOST_NETWORK_IP='{SERVING.ip}'" in (host.directory / "environment").read_text()
+
+
+def test_a_store_of_the_previous_release_gets_its_tickler_without_a_restart(host):
+    host.do("serve", INDEX)
+    host.running.remove("host-tickle")
+    assert not host.do("status", ID).ready
+    host.do("serve", INDEX)
+    assert host.log == ["start host-tickle", "reload mount"]
 
 
 @pytest.mark.parametrize("failing", ["mount", "gateway", "address"])

@@ -118,11 +118,12 @@ def test_record_is_bounded_and_written_only_after_a_change(network: Network) -> 
     assert network.run(tickler, 10) == set()
 
 
+@pytest.mark.parametrize("name", ["state", ".vastsky"])
 def test_a_failed_write_is_retried_and_logged_once(
-    network: Network, capsys: pytest.CaptureFixture[str]
+    network: Network, capsys: pytest.CaptureFixture[str], name: str
 ) -> None:
-    network.directory += "/state"
-    tickler = Tickler(network.directory)
+    tickler = Tickler(f"{network.directory}/state")
+    network.directory += f"/{name}"
     network.live = {connection(1)}
     network.run(tickler, 60)
     Path(network.directory).mkdir()

@@ -21,15 +21,19 @@ def unit(step: str, volume: VolumeId) -> str:
     return f"vastsky-{step}@{volume}.service"
 
 
+def _uses_host_network(volume: ServedVolume) -> bool:
+    """Object stores must reach all heads."""
+    return volume.serving.host_network or volume.objects is not None
+
+
 def has_namespace(volume: ServedVolume) -> bool:
-    """Returns whether to use a network namespace. Object stores must reach all heads, so do not."""
+    """Returns whether to use a network namespace."""
     serving = volume.serving
-    uses_host = serving.host_network or volume.objects is not None
-    return serving.mount is not None and bool(serving.address) and not uses_host
+    return serving.mount is not None and bool(serving.address) and not _uses_host_network(volume)
 
 
 def host_network_ip(volume: ServedVolume) -> str:
-    return volume.serving.ip if volume.serving.host_network else ""
+    return volume.serving.ip if _uses_host_network(volume) else ""
 
 
 def foundations(volume: ServedVolume) -> tuple[str, ...]:

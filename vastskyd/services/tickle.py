@@ -171,10 +171,10 @@ class Tickler:
     """Tickles the recorded connections whenever the link comes up, and keeps the record current.
     `host_ip` is a floating address in the host's namespace, which vastskyd announces."""
 
-    def __init__(self, directory: str, host_ip: str = "") -> None:
+    def __init__(self, state: str, host_ip: str = "") -> None:
         self._host_ip = host_ip
-        self._directory = directory
-        self._recorded = load(directory)
+        self._state = state
+        self._recorded = load(record_directory(state))
         self._former = set(self._recorded)
         """Connections that stay in the record until they have been tickled."""
         self._live: set[Connection] = set()
@@ -223,12 +223,13 @@ class Tickler:
         wanted = _bounded(self._live, self._former)
         if wanted == self._recorded or now < self._next_write:
             return
+        directory = record_directory(self._state)  # a reload of the mount may have created it
         try:
-            store(self._directory, wanted)
+            store(directory, wanted)
             self._recorded, self._next_write = wanted, 0.0
         except OSError as error:
             if not self._next_write:
-                _log(f"cannot record the connections in {self._directory}: {error}")
+                _log(f"cannot record the connections in {directory}: {error}")
             self._next_write = now + _WRITE_RETRY_S
 
 
@@ -261,7 +262,7 @@ def run(directory: str) -> NoReturn:
         name.write("vastsky-tickle")
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as events:
         events.bind((0, _RTMGRP_LINK_AND_ADDRESSES))
-        tickler = Tickler(record_directory(directory), os.environ.get("HOST_NETWORK_IP", ""))
+        tickler = Tickler(directory, os.environ.get("HOST_NETWORK_IP", ""))
         while True:
             was_down = _link_went_down(events)
             select.select([events], [], [], tickler.step(time.monotonic(), was_down=was_down))

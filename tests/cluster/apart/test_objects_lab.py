@@ -20,6 +20,7 @@ from vastskyd.model.api import views
 pytestmark = pytest.mark.lab
 
 INDEX_HEAD, SET_HEAD = "head2", "head3"
+WAITING_PORT = 29001
 OWN_SERVER = "pg_lsclusters --no-header; cat /var/lib/postgresql/*/main/postmaster.pid"
 LEFTOVERS = f"""\
 ls /run/vastsky/served
@@ -35,6 +36,19 @@ try:
     print(urllib.request.urlopen(sys.argv[1], timeout=40, context=context).status)
 except OSError as error:
     print(getattr(error, "code", "no answer"))
+"""
+# The request is incomplete, so that the client has nothing to retransmit, and gets no response.
+AWAIT_RESPONSE = f"""\
+import socket, ssl
+context = ssl.create_default_context(cafile="/root/ca")
+plain = socket.create_connection(("{ADDRESS}", 9000), 400, source_address=("", {WAITING_PORT}))
+link = context.wrap_socket(plain, server_hostname="{ADDRESS}")
+link.sendall(b"PUT /{BUCKET}/late HTTP/1.1\\r\\n")
+open("/run/sent", "w").close()
+try:
+    print(link.recv(1) or "reset")
+except (ConnectionResetError, ssl.SSLEOFError):
+    print("reset")
 """
 # A guest has one core.
 FOUR_CORES = """\
@@ -150,8 +164,17 @@ def test_a_sets_head_loses_power(site: Site) -> None:
 def test_the_head_of_the_index_loses_power(site: Site) -> None:
     runs = site.gateway_runs(MANAGER)
     site.client.check()
+    site[MANAGER].put("/root/ca", site.access.store.ca_certificate.encode())
+    waiting = site[MANAGER].begin(["python3", "-c", AWAIT_RESPONSE], 500)
+    record = "/srv/vastsky/media-index/.vastsky"
+    recorded = f"grep ' {WAITING_PORT}$' {record}/connections && sync {record}"
+    acknowledged = f"test -e /run/sent && ss -Htn sport = :{WAITING_PORT} | grep -E 'ESTAB +0 +0 '"
+    eventually("its request has arrived", lambda: site[MANAGER].run(acknowledged), 60)
+    eventually("its connection is recorded", lambda: site[INDEX_HEAD].run(recorded), 60)
+    assert not waiting.done()
     site[INDEX_HEAD].kill()
     site.wait_until_served(SET_HEAD, SET_HEAD, MANAGER)
+    assert waiting.result(30).stdout.strip() == "reset"
     print(f"after the loss of the index's head: {site.client.check()}")
     assert site.gateway_runs(MANAGER) == runs
     site.power_on(INDEX_HEAD)
