@@ -119,29 +119,35 @@ async def test_a_head_in_the_network_probes_for_a_detached_volume(cluster: SimCl
         await cluster.ask(ISCSI)
 
 
+@simulated(lambda: SimCluster(1, TOGETHER))
+async def test_an_address_that_only_a_standby_head_can_reach_is_refused(cluster) -> None:
+    """A head does not reach its own macvlan containers."""
+    cluster.world.hosts["n3"].kernel.neighbours = {IP: MAC}
+    with pytest.raises(AddressInUseError, match="in the network of n3"):
+        await cluster.ask(new_share(address=USED, head="n2", standby=("n3",)))
+
+
 @pytest.mark.parametrize(
-    ("error", "is_refused"),
-    [(InvalidError("unknown request"), True), (UnreachableError("no answer"), False)],
+    "error",
+    [InvalidError("unknown request"), UnreachableError("no answer")],
     ids=["older-release", "unreachable"],
 )
-def test_a_head_may_be_unable_to_probe(monkeypatch, error, is_refused) -> None:
-    """After an older release's refusal, a standby head probes."""
-    outcomes = [error, MAC, MAC]
-
-    async def holder(_target: FakeVolumeTarget, _address: str) -> str:
-        if isinstance(outcome := outcomes.pop(0), Exception):
-            raise outcome
-        return outcome
-
+@pytest.mark.parametrize("other", [MAC, ""], ids=["used", "free"])
+def test_a_head_may_be_unable_to_probe(monkeypatch, error, other) -> None:
     async def body(cluster: SimCluster) -> None:
+        async def holder(target: FakeVolumeTarget, _address: str) -> str:
+            if target._kernel is cluster.world.hosts["n2"].kernel:
+                raise error
+            return other
+
         monkeypatch.setattr(FakeVolumeTarget, "address_holder", holder)
         creation = new_share(address=USED, head="n2", standby=("n3",))
-        if is_refused:
+        if other:
             with pytest.raises(AddressInUseError, match="in the network of n3"):
                 await cluster.ask(creation)
         else:
             await cluster.do(creation)
-        assert addresses(cluster) == (set() if is_refused else {USED})
+        assert addresses(cluster) == (set() if other else {USED})
 
     simulate(body, lambda: SimCluster(1, TOGETHER))
 

@@ -2,6 +2,7 @@
 addresses, so a request can override that. A failover or move never probes: that would cost time,
 and the former head may still answer."""
 
+import asyncio
 from collections.abc import Callable
 from functools import partial
 
@@ -14,7 +15,7 @@ from vastskyd.model.api.new_addresses import WITH_ADDRESS
 from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.records import Role, Volume
 from vastskyd.model.cluster.serving import Serving
-from vastskyd.model.errors import AddressInUseError, UnreachableError, VastskyError
+from vastskyd.model.errors import AddressInUseError, VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol.peer_requests import AddressHolder, ProbeAddress
 from vastskyd.ports.host import Clock
@@ -82,23 +83,24 @@ def _heads(context: PlanningContext, volume: Volume, serving: Serving) -> list[N
 async def _find_holder(
     peers: Peers, clock: Clock, heads: list[NodeId], serving: Serving
 ) -> tuple[NodeId, str] | None:
-    """Returns the head that has probed, and who has answered it twice."""
-    for head in heads:
-        try:
-            if not await _probe(peers, head, serving):
-                return None
-            await clock.sleep(_CONFIRM_AFTER_S)
-            holder = await _probe(peers, head, serving)
-        except UnreachableError:
-            return None  # the user would wait for each head in turn
-        except VastskyError:
-            continue  # its release cannot probe
-        return (head, holder) if holder else None
-    return None
+    """Returns a head that has got an answer twice, and who has answered. All heads probe, because
+    none reaches its own macvlan containers."""
+    if not (found := await _probe_all(peers, heads, serving)):
+        return None
+    await clock.sleep(_CONFIRM_AFTER_S)
+    return next(iter((await _probe_all(peers, list(found), serving)).items()), None)
+
+
+async def _probe_all(peers: Peers, heads: list[NodeId], serving: Serving) -> dict[NodeId, str]:
+    holders = await asyncio.gather(*(_probe(peers, head, serving) for head in heads))
+    return {head: holder for head, holder in zip(heads, holders, strict=True) if holder}
 
 
 async def _probe(peers: Peers, head: NodeId, serving: Serving) -> str:
-    answer = await peers.call(head, ProbeAddress(address=serving.address), _ANSWER_S)
+    try:
+        answer = await peers.call(head, ProbeAddress(address=serving.address), _ANSWER_S)
+    except VastskyError:  # it is unreachable, or its release cannot probe
+        return ""
     return answer.holder if isinstance(answer, AddressHolder) else ""
 
 
