@@ -220,7 +220,7 @@ def test_disk_format_lists_every_member() -> None:
     cells = re.findall(r"^\|(.+?)\|", (TOP / "docs/internals/formats.md").read_text(), re.M)
     documented = set(re.findall(r"`(\w+)`", "".join(cells)))
     for record in (DiskDescription, ExtentRecord, VolumeSettings):
-        assert set(record.__struct_encode_fields__) <= documented
+        assert set(record.__struct_encode_fields__) <= documented, "see docs/internals/formats.md"
 
 
 def test_protocol_lists_every_method_between_hosts() -> None:

@@ -58,4 +58,4 @@ def severities(tree: ast.Module, value: ast.expr) -> list[str]:
 def test_documented_event_kinds_match_the_source() -> None:
     found = list(told())
     assert len(found) == len(set(found))
-    assert set(found) == set(raised())
+    assert set(found) == set(raised()), f"list the events in {PAGE}"
