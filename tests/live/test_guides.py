@@ -47,7 +47,7 @@ DROP = "volume detach data; volume delete data --yes"
 # What a page assumes, by the start of the first command that needs it.
 ASSUMED = {
     "backups": {"": DATA, "backup restore data data": DROP, "backup create db": GROUP},
-    "damaged-data": {"": DATA},
+    "disks": {"": DATA},
     "domain-shares": {"share adopt": "volume clone docs docs-monday"},
     "iscsi": {"": DATA},
     "kubernetes": {"": f"{NAS}; {CLAIM}; backup create pvc-0f3c2a9e"},

@@ -19,7 +19,7 @@ QUESTIONS = {
     "make a mount fail over": "guide/volumes.html#a-mount-that-fails-over",
     "upgrade": "guide/upgrading.html#upgrading",
     "remove a host": "guide/maintenance.html#removing-a-host",
-    "silent corruption": "guide/damaged-data.html#silent-corruption",
+    "silent corruption": "guide/disks.html#silent-corruption",
     "troubleshooting": "guide/troubleshooting.html#troubleshooting",
     "hardware requirements": "guide/planning.html#hardware-requirements",
     "how long does a failover take": "reference/failures.html#pauses-and-failover-times",

@@ -29,7 +29,7 @@ WRITE = f"dd if=/dev/zero of={DEVICE} bs=4096 seek=1500 count=1 oflag=direct"
 
 
 def from_guide(start):
-    guide = (ROOT / "docs/guide/damaged-data.md").read_text()
+    guide = (ROOT / "docs/guide/disks.md").read_text()
     (command,) = re.findall(rf"^ +({re.escape(start)}.*)", guide, re.MULTILINE)
     return command
 
