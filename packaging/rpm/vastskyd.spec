@@ -378,7 +378,7 @@ done
 
 %files -n cockpit-vastsky
 %license LICENSE
-%doc docs/guide/cockpit.md
+%doc docs/guide/monitoring.md
 %{_datadir}/cockpit/vastsky
 %{_datadir}/metainfo/org.vastsky.cockpit.metainfo.xml
 

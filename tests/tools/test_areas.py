@@ -15,7 +15,7 @@ def test_change_to_md_selects_the_md_tests():
 
 
 def test_change_to_the_manual_selects_nothing():
-    assert not areas_of(["docs/guide/cockpit.md", "README.md"])
+    assert not areas_of(["docs/guide/monitoring.md", "README.md"])
 
 
 @pytest.mark.parametrize("field", ["sources", "tests"])
