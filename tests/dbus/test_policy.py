@@ -78,7 +78,7 @@ def test_policy_defines_exactly_the_actions() -> None:
 
 
 def test_reference_names_every_method_of_every_action() -> None:
-    page = (PROJECT / "docs/reference/security.md").read_text()
+    page = (PROJECT / "docs/guide/security.md").read_text()
     rows = re.findall(r"^\| `([a-z-]+)` \| (.+?) \|", page, re.M)
     expected: dict[str, set[str]] = {action: set() for action in Action}
     for method in (each for interface in INTERFACES for each in interface.methods if each.action):
