@@ -1,4 +1,4 @@
-"""The udev rule in docs/guide/xmlrpc.md gives a volume the id that VastSky's programs know."""
+"""The manual's udev rule gives a volume the id that VastSky's programs know."""
 
 import re
 import subprocess
@@ -10,7 +10,7 @@ from vastskyd.model.device_names import VolumeDeviceName, volume_dm_name
 from vastskyd.model.id_numbers import numbered
 from vastskyd.model.ids import VolumeId
 
-PAGE = Path(__file__).parents[2] / "docs/guide/xmlrpc.md"
+PAGE = Path(__file__).parents[2] / "docs/reference/older-interfaces.md"
 
 
 @pytest.mark.parametrize("volume", ["5a80bf9b11103b63032b6c1a", "0" * 24, "f" * 24])

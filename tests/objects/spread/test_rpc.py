@@ -40,7 +40,7 @@ async def add_two(rpc):
 
 
 def test_reference_lists_every_method():
-    page = (Path(__file__).parents[3] / "docs/reference/spreadosd.md").read_text()
+    page = (Path(__file__).parents[3] / "docs/reference/older-interfaces.md").read_text()
     table = page.partition("| Method |")[2].partition("\n\n")[0]
     cells = " ".join(re.findall(r"^\| ([^|]+)", table, re.M))
     assert {name.encode() for name in re.findall(r"`(\w+)`", cells)} == METHODS.keys()
