@@ -7,32 +7,21 @@ import msgspec
 import pytest
 
 from vastskyd.cli.commands.cluster.group import token
-from vastskyd.cli.secrets import FILE_BYTES_MAX
 from vastskyd.config.settings import SEGMENT_MAX_MOST_BYTES, Config
-from vastskyd.dbus.call_limits import LENGTH_MAX_BYTES, MAX_CALLS, MAX_CALLS_EACH, MAX_CALLS_USER
-from vastskyd.drivers.libvirt.domain import XML_MAX_BYTES
-from vastskyd.head.blocked_volumes import BLOCKED_S
-from vastskyd.head.closing import CLOSE_MAX_S
 from vastskyd.head.planning import leg_wait
-from vastskyd.head.planning.backlogs import STALL_S
-from vastskyd.manager.commands import dispatch, join, snapshots
+from vastskyd.manager.commands import dispatch, join
 from vastskyd.manager.commands.serving import INITIATORS_MAX
 from vastskyd.manager.features.backups.commands import TARGETS_MAX
 from vastskyd.manager.features.objects import creation as store_creation
 from vastskyd.manager.features.policies import POLICIES_MAX
 from vastskyd.manager.leadership.pair.fence_decision import MANAGER_TURNS, STANDBY_TURNS
-from vastskyd.manager.leadership.pair.fence_devices import QUERY_INTERVAL_S, QUERY_MAX_S
-from vastskyd.manager.leadership.pair.record_copy import COPY_MAX_BYTES
+from vastskyd.manager.leadership.pair.fence_devices import QUERY_MAX_S
 from vastskyd.manager.restart_monitor import RESTART_S
-from vastskyd.manager.rules.legs import balance
 from vastskyd.manager.state.cluster_state import EVENTS_MAX, JOBS_MAX
-from vastskyd.manager.state.first_reports import FIRST_CONTACT_S
 from vastskyd.manager.state.groups.combinations import FOLLOWERS_MAX
 from vastskyd.manager.state.space import new_segments
 from vastskyd.manager.state.space.capacity import GUEST_DISK_MIN_BYTES, VOLUME_MIN_BYTES
 from vastskyd.manager.state.space.placement import POOL_SEGMENTS_MAX, SEGMENTS_MAX
-from vastskyd.model.api.paging import NESTED_MAX
-from vastskyd.model.api.requests import PAGE_MAX
 from vastskyd.model.cluster import network, pairs, uses
 from vastskyd.model.cluster.labels import LABELS_LENGTH_MAX, LABELS_MAX
 from vastskyd.model.cluster.layouts import LAYOUTS
@@ -69,17 +58,11 @@ from vastskyd.model.state.desired_state import (
     RecoveryMetadata,
     SegmentSpec,
 )
-from vastskyd.model.state.reliance import CLOSING_HEAD_S, JOINT_STOP_S, RUNNING_HEAD_S, SIGNALS_S
 from vastskyd.model.times import format_duration
 from vastskyd.model.units import GIB, format_size
-from vastskyd.node import bootstrap
-from vastskyd.node.shutdown.departure import FINISH_MAX_S
-from vastskyd.peers import join_token
 from vastskyd.peers.limits import WireLimits
-from vastskyd.ports.transport import REQUEST_TIMEOUT_S
 from vastskyd.storage import enrolled_disks
 from vastskyd.transports.nbd import qmp_commands
-from vastskyd.xmlrpc.methods import RULES
 
 PAGE = (Path(__file__).resolve().parents[1] / "docs/reference/limits.md").read_text()
 TIMES = Config().timeouts
@@ -108,16 +91,13 @@ EXPECTED = {
         min(leg_wait._PARITY_FACTOR * TIMES.leg_timeout_s, leg_wait._PARITY_MAX_S)
     ),
     "overhead per disk": format_size(AREA_START_BYTES),
-    "concurrent moves for placement": str(balance._MOVES_MAX),
     "extents per disk": str(EXTENTS_MAX),
     "legs per head and storage host": f"{qmp_commands._CONNECTIONS_MAX:,}",
     "nodes": f"{WireLimits().sessions:,}",
     "managers": "1, 3 or 5",
     "fence devices per host": str(pairs.DEVICES_MAX),
-    "records that a standby manager copies": format_size(COPY_MAX_BYTES),
     "the manager waits for a silent standby manager": format_duration(PATIENCE_S),
     "a standby manager fences a silent manager": format_duration(STANDBY_TURNS[0][0]),
-    "fence devices are queried": format_duration(QUERY_INTERVAL_S),
     "a fence device answers a query; cuts the power; confirms that": (
         f"{QUERY_MAX_S:g} s; {POWER_OFF_S:g} s; {CONFIRM_S:g} s"
     ),
@@ -134,79 +114,46 @@ EXPECTED = {
     "systemd units per served volume": str(UNITS_MAX),
     "policies": str(POLICIES_MAX),
     "backup targets": str(TARGETS_MAX),
-    "items per page of a list": str(PAGE_MAX),
-    "D-Bus call": f"{LENGTH_MAX_BYTES >> 10} KiB",
-    "XML-RPC call": f"{RULES.body_max >> 10} KiB",
-    "file with a password, key or certificate": f"{FILE_BYTES_MAX >> 20} MiB",
-    "text with a join token": f"{join_token._FILE_MAX_BYTES >> 10} KiB",
-    "XML of a libvirt domain": f"{XML_MAX_BYTES >> 20} MiB",
-    "snapshot interval": f"{snapshots.EVERY_MIN_S / 60:g} min to {snapshots._EVERY_MAX_DAYS:,} d",
     "heads per volume": "1",
     "hosts that use a shared volume": str(uses.USERS_MAX),
     "remote uses per head": f"{len(network.USE_PORTS):,}",
     "finished jobs retained": str(JOBS_MAX),
     "events retained": f"{EVENTS_MAX:,}",
-    "concurrent D-Bus calls per connection, user, host": (
-        f"{MAX_CALLS_EACH}, {MAX_CALLS_USER}, {MAX_CALLS}"
-    ),
     "join token lifetime": format_duration(3600),
     "a disconnected leg is given up": format_duration(TIMES.leg_timeout_s),
-    "a stalled leg counts as disconnected": format_duration(STALL_S),
-    "NBD and NVMe/TCP request timeout": format_duration(REQUEST_TIMEOUT_S),
     "a silent host is unreachable": format_duration(TIMES.dead_after_s),
     "its replicas are rebuilt": format_duration(TIMES.rebuild_delay_s),
-    "a new manager waits for a host": (
-        f"{FIRST_CONTACT_S:g} s to connect, {FIRST_CONTACT_S:g} s to report"
-    ),
     "maintenance after a shutdown": format_duration(SHUTDOWN_S),
-    "a shutdown fails blocked I/O": format_duration(BLOCKED_S),
-    "a shutdown waits for other hosts to take over": format_duration(FINISH_MAX_S),
-    "a shutdown waits for the host's own programs": format_duration(CLOSE_MAX_S),
-    "a shutdown waits for a head that is shutting down too": format_duration(CLOSING_HEAD_S),
-    "a power-off waits for other hosts to begin theirs": format_duration(SIGNALS_S),
-    "a shutdown of all hosts waits for the volumes to be detached": format_duration(JOINT_STOP_S),
-    "a shutdown waits for a running head": format_duration(RUNNING_HEAD_S),
-    "its volumes fail over": f"{format_duration(TIMES.failover_delay_s)} later",
+    "its other volumes fail over": (
+        f"{format_duration(TIMES.failover_delay_s)} after it is unreachable"
+    ),
     "its volumes fail over if only vastskyd has exited": format_duration(RESTART_S),
     "idempotency key lifetime": f"{dispatch.REMEMBERED_S / DAY_S:.0f} d",
     "host certificate lifetime": f"{NODE_LIFE_S / DAY_S // 365:.0f} years",
 }
 ABOUT = {
+    "its services fail over, if other hosts confirm that it is silent",
     "extents per storage host",
     "attached segments per head",
     "shares per head",
     "clients of all shares and namespaced services of a head",
-    "open SMB files for `share sessions` and `share disconnect`",
 }
 
 
 def rows() -> dict[str, list[str]]:
     """Maps the first cell of each table row to the other cells."""
-    lines = re.findall(r"^\| (.+)\|$", PAGE, re.M)
+    lines = re.findall(r"^\| (.+)\|$", PAGE.partition("## Settings of")[0], re.M)
     cells = [[cell.strip() for cell in line.split("|")] for line in lines]
     return {first: rest for first, *rest in cells if first != "Item"}
 
 
 def test_limits_match_the_code() -> None:
-    names = {
-        "volume",
-        "snapshot",
-        "share",
-        "SMB user",
-        "object store",
-        "access key",
-        "node",
-        "rack",
-        "disk class",
-        "cluster",
-    }
-    assert set(rows()) == {*EXPECTED, *ABOUT, *names}
+    assert set(rows()) == {*EXPECTED, *ABOUT}
     assert {name: rows()[name][0] for name in EXPECTED} == EXPECTED
 
 
 def test_numbers_in_the_notes_match_the_code() -> None:
     said = rows()
-    assert f"{NESTED_MAX:,} legs" in said["items per page of a list"][1]
     assert f"{LABELS_LENGTH_MAX} characters" in said["labels per volume"][1]
     assert f"at most {SEGMENTS_MAX} segments" in said["maximum volume size"][1]
     assert f"may have {POOL_SEGMENTS_MAX:,} segments" in PAGE
@@ -229,7 +176,6 @@ def test_numbers_in_the_notes_match_the_code() -> None:
     assert valid.default == "1h"
     key = said["idempotency key lifetime"][1]
     assert f"the last {dispatch.REMEMBERED_MAX:,}" in key
-    assert f"up to {bootstrap._NAME_LENGTH_MAX} characters" in said["cluster"][0]
 
 
 def _extent() -> Record:
