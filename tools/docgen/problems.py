@@ -5,6 +5,7 @@ from pathlib import Path
 
 from tools.docgen.markdown import escaped, item
 from vastskyd.model.api.problems import ProblemKind, Row
+from vastskyd.model.cluster.events import Severity
 
 _DOCS = Path(__file__).resolve().parents[2] / "docs"
 DAEMON_PAGE = _DOCS / "man/vastskyd.8.md"
@@ -33,5 +34,11 @@ def _entry(row: Row) -> str:
 
 def _line(row: Row) -> str:
     phrases = ", ".join(f'"{each}"' for each in row.phrases)
+    return f"| {phrases} | `{row.name}` | {row.severity} | {_remedy(row)} |\n"
+
+
+def _remedy(row: Row) -> str:
+    if row.remedy is None:
+        return "none" if row.severity is Severity.INFO else "in the message"
     anchor = re.sub(r"[^\w -]", "", row.remedy.lower()).replace(" ", "-")
-    return f"| {phrases} | `{row.name}` | {row.severity} | [{row.remedy}](#{anchor}) |\n"
+    return f"[{row.remedy}](#{anchor})"

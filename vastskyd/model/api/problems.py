@@ -20,30 +20,23 @@ class Remedy(StrEnum):
     BLOCKED = "Stalled and unavailable volumes"
     DEGRADED = "Degraded volumes"
     DISK_FAILURE = "Disk failure"
-    SLOW_DISKS = "Slow disks"
     HUNG_DISKS = "Hung disks"
     MANAGER_FAILURE = "Manager failure"
     NO_MANAGER = "No manager answers"
-    PAIR = "Standby manager and fence devices"
     NETWORK = "Network problems"
     SPACE = "Out of space"
     DAMAGE = "Unreadable or differing blocks"
-    FAILOVER = "Volumes that cannot fail over"
-    MAINTENANCE = "Maintenance and stopped clusters"
     SERVICES = "Services, shares and object stores"
-    BACKUPS = "Backup problems"
-    JOBS = "Stalled jobs and scrubs"
     SETTINGS = "Placement and settings"
-    COPIES = "Cloned hosts and disks"
     CERTIFICATES = "Clocks and certificates"
-    RECOVERY = "After a recovery"
     DAEMON = "Daemon problems"
 
 
 class Row(msgspec.Struct, frozen=True):
     name: str
     severity: Severity
-    remedy: Remedy
+    remedy: Remedy | None
+    """None if the problem's own message and hint say all that the user has to do."""
     meaning: str
     phrases: tuple[str, ...]
     """Parts of its messages or hints, by which a user finds it; "…" stands for a variable part."""
@@ -92,7 +85,7 @@ class ProblemKind(StrEnum):
     VOLUMES_PENDING = Row(
         "volumes-pending",
         Severity.INFO,
-        Remedy.BLOCKED,
+        None,
         "The manager has just started, and has not yet checked all volumes.",
         phrases=("have not been checked yet",),
     )
@@ -106,14 +99,14 @@ class ProblemKind(StrEnum):
     VOLUME_REBUILDING = Row(
         "volume-rebuilding",
         Severity.INFO,
-        Remedy.DEGRADED,
+        None,
         "A rebuild is running.",
         phrases=("volume … is rebuilding",),
     )
     LEGS_KEPT = Row(
         "legs-kept",
         Severity.INFO,
-        Remedy.DEGRADED,
+        None,
         "Replaced legs occupy space until their replacements are in sync.",
         phrases=("are kept until the new ones are in sync",),
     )
@@ -156,7 +149,7 @@ class ProblemKind(StrEnum):
     LEG_UNSTABLE = Row(
         "leg-unstable",
         Severity.WARNING,
-        Remedy.DISK_FAILURE,
+        None,
         "A leg on a disk has dropped out five times within an hour, outside maintenance. The"
         " problem ends after a pause as long as these five took, and of at least two minutes.",
         phrases=("has dropped out at least",),
@@ -164,7 +157,7 @@ class ProblemKind(StrEnum):
     DISK_SLOW = Row(
         "disk-slow",
         Severity.WARNING,
-        Remedy.SLOW_DISKS,
+        Remedy.DISK_FAILURE,
         "Requests to a disk take seconds.",
         phrases=("disk … is slow",),
     )
@@ -193,7 +186,7 @@ class ProblemKind(StrEnum):
     MANAGER_LACKS_SPACE = Row(
         "manager-lacks-space",
         Severity.WARNING,
-        Remedy.MANAGER_FAILURE,
+        None,
         "The file system of a manager's `/var/lib/vastsky` or `/var/lib/vastsky-etcd` is nearly"
         " full.",
         phrases=("less than … free in", "free inodes in"),
@@ -201,7 +194,7 @@ class ProblemKind(StrEnum):
     MANAGERS_CHANGE_FAILED = Row(
         "managers-change-failed",
         Severity.WARNING,
-        Remedy.MANAGER_FAILURE,
+        None,
         "The hosts that the cluster chose could not become the managers. The message names the"
         " cause, and the cluster retries automatically.",
         phrases=("the cluster retries",),
@@ -209,7 +202,7 @@ class ProblemKind(StrEnum):
     MANAGERS_SHARE_RACK = Row(
         "managers-share-rack",
         Severity.WARNING,
-        Remedy.MANAGER_FAILURE,
+        None,
         "One rack has a majority of the managers, although heads in other racks could take the"
         " role.",
         phrases=("has a majority of the managers",),
@@ -217,21 +210,21 @@ class ProblemKind(StrEnum):
     STANDBY_MANAGER_OUTDATED = Row(
         "standby-manager-outdated",
         Severity.WARNING,
-        Remedy.PAIR,
+        None,
         "The standby manager is online, but lacks a current copy of the manager's records.",
         phrases=("has an outdated copy of the records",),
     )
     FENCE_FAILS = Row(
         "fence-fails",
         Severity.WARNING,
-        Remedy.PAIR,
+        None,
         "A fence device does not answer, or reports a running host as off.",
         phrases=("a fence device of … fails",),
     )
     FENCE_UNTESTED = Row(
         "fence-untested",
         Severity.WARNING,
-        Remedy.PAIR,
+        None,
         "A fence device has not been tested, or only one host of the pair has a device.",
         phrases=("has not been tested", "has no fence device"),
     )
@@ -274,7 +267,7 @@ class ProblemKind(StrEnum):
     CLUSTER_LACKS_SPACE = Row(
         "cluster-lacks-space",
         Severity.WARNING,
-        Remedy.SPACE,
+        None,
         "Less than a tenth of the capacity is free, or is usable with the default number of"
         " replicas.",
         phrases=("the disks are nearly full", "some hosts are nearly full"),
@@ -282,7 +275,7 @@ class ProblemKind(StrEnum):
     REBUILD_LACKS_SPACE = Row(
         "rebuild-lacks-space",
         Severity.WARNING,
-        Remedy.SPACE,
+        None,
         "The other hosts could take a host's legs, but lack the space.",
         phrases=("no space is left to rebuild",),
     )
@@ -296,14 +289,14 @@ class ProblemKind(StrEnum):
     SERVICE_LACKS_SPACE = Row(
         "service-lacks-space",
         Severity.WARNING,
-        Remedy.SPACE,
+        None,
         "Less than a tenth of the file system of a share or served mount is free.",
         phrases=("is over 90% full",),
     )
     STORE_LACKS_SPACE = Row(
         "store-lacks-space",
         Severity.WARNING,
-        Remedy.SPACE,
+        None,
         "Less than a tenth of an object store's index or set is free. A full index stops the"
         " store.",
         phrases=("volume … is nearly full",),
@@ -343,21 +336,21 @@ class ProblemKind(StrEnum):
     FAILOVER_MISSING = Row(
         "failover-missing",
         Severity.WARNING,
-        Remedy.FAILOVER,
+        None,
         "No standby head could take over an attached volume.",
         phrases=("no usable standby head",),
     )
     FAILOVER_PAUSED = Row(
         "failover-paused",
         Severity.INFO,
-        Remedy.FAILOVER,
+        None,
         "Only a standby head that is in maintenance could take over an attached volume.",
         phrases=("while a standby head is in maintenance",),
     )
     STANDBY_UNREADY = Row(
         "standby-unready",
         Severity.WARNING,
-        Remedy.FAILOVER,
+        None,
         "A standby head lacks something that an attached volume or its services need, or cannot"
         " reach an export port. The subject is the head.",
         phrases=("standby head … is not ready for",),
@@ -365,21 +358,21 @@ class ProblemKind(StrEnum):
     KEY_MISSING = Row(
         "key-missing",
         Severity.WARNING,
-        Remedy.FAILOVER,
+        None,
         "A head lacks the key of a volume that it has or stands by for.",
         phrases=("lacks key",),
     )
     KERNEL_UNSAFE = Row(
         "kernel-unsafe",
         Severity.WARNING,
-        Remedy.FAILOVER,
+        None,
         "A head uses or stands by for a volume that its kernel cannot run safely.",
         phrases=("mishandles misaligned direct I/O",),
     )
     HEADS_OVERLOADED = Row(
         "heads-overloaded",
         Severity.WARNING,
-        Remedy.FAILOVER,
+        None,
         "Volumes have repeatedly failed over from heads that had not crashed. Their failovers"
         " wait longer until there has been none for 30 minutes.",
         phrases=("stopped answering without a crash",),
@@ -387,28 +380,28 @@ class ProblemKind(StrEnum):
     NODE_OFF = Row(
         "node-off",
         Severity.INFO,
-        Remedy.MAINTENANCE,
+        None,
         "A node is offline for maintenance.",
         phrases=("in maintenance for", "shut down, and expected back"),
     )
     NODE_NEEDED = Row(
         "node-needed",
         Severity.WARNING,
-        Remedy.MAINTENANCE,
+        None,
         "A host was released for maintenance, but a volume would now be unavailable without it.",
         phrases=("would be unavailable without it",),
     )
     CLUSTER_STOPPED = Row(
         "cluster-stopped",
         Severity.WARNING,
-        Remedy.MAINTENANCE,
+        None,
         "No volume runs until all hosts have rebooted, or a node is resumed.",
         phrases=("the cluster is stopped",),
     )
     START_INCOMPLETE = Row(
         "start-incomplete",
         Severity.ERROR,
-        Remedy.MAINTENANCE,
+        None,
         "A host of a stopped cluster has been back for 30 minutes, and another has not rebooted.",
         phrases=("the cluster's start waits for",),
     )
@@ -423,7 +416,7 @@ class ProblemKind(StrEnum):
     SERVICE_SEPARATED = Row(
         "service-separated",
         Severity.WARNING,
-        Remedy.SERVICES,
+        None,
         "A fault has separated a service from a volume that was mounted on its head without units"
         " or an address, and has the same standby heads.",
         phrases=("which it may need",),
@@ -431,7 +424,7 @@ class ProblemKind(StrEnum):
     SERVICE_UNSTABLE = Row(
         "service-unstable",
         Severity.WARNING,
-        Remedy.SERVICES,
+        None,
         "The services of a volume were restarted three times within an hour, by systemd or by the"
         " head. The warning ends an hour after the last restart, or when the volume moves.",
         phrases=("keep being restarted on",),
@@ -439,14 +432,14 @@ class ProblemKind(StrEnum):
     SERVICE_PAUSED = Row(
         "service-paused",
         Severity.WARNING,
-        Remedy.SERVICES,
+        None,
         "A service is paused, so no head starts or watches its units, even after a failover.",
         phrases=("is paused, so",),
     )
     SERVICE_START_SLOW = Row(
         "service-start-slow",
         Severity.WARNING,
-        Remedy.SERVICES,
+        None,
         "The services of a volume have been starting for three minutes, or have waited that long"
         " for a unit to stop. The head keeps waiting.",
         phrases=("have been starting on", "are waiting for a unit to stop"),
@@ -454,14 +447,14 @@ class ProblemKind(StrEnum):
     FILES_MISPLACED = Row(
         "files-misplaced",
         Severity.WARNING,
-        Remedy.SERVICES,
+        None,
         "A program has written to a mount point on a head that lacked the volume.",
         phrases=("that were meant for a volume",),
     )
     MOUNT_UNGUARDED = Row(
         "mount-unguarded",
         Severity.WARNING,
-        Remedy.SERVICES,
+        None,
         "A head cannot keep programs from writing to an unused mount point, or a unit from starting"
         " without its volume.",
         phrases=("can write to … without its volume", "cannot update the start condition"),
@@ -469,7 +462,7 @@ class ProblemKind(StrEnum):
     FLOATING_ADDRESS = Row(
         "floating-address",
         Severity.WARNING,
-        Remedy.SERVICES,
+        None,
         "A head has lost its own address in the network of a floating address, or uses a floating"
         " address as its own. Nothing is restarted.",
         phrases=("the floating address of volume",),
@@ -477,7 +470,7 @@ class ProblemKind(StrEnum):
     SHARE_ACLS_OUTDATED = Row(
         "share-acls-outdated",
         Severity.WARNING,
-        Remedy.SERVICES,
+        None,
         "An early release has created this share in a domain, so access to a file can survive its"
         " revocation.",
         phrases=("has ACLs from release 0.7.0",),
@@ -500,7 +493,7 @@ class ProblemKind(StrEnum):
     BACKUP_FAILED = Row(
         "backup-failed",
         Severity.WARNING,
-        Remedy.BACKUPS,
+        None,
         "A volume's last backup to a target failed. A scheduled one is retried after 5 minutes,"
         " doubling up to 6 hours.",
         phrases=("the last backup of … failed",),
@@ -508,7 +501,7 @@ class ProblemKind(StrEnum):
     BACKUP_LATE = Row(
         "backup-late",
         Severity.WARNING,
-        Remedy.BACKUPS,
+        None,
         "A scheduled backup is overdue by its interval, limited to between 1 and 12 hours, or the"
         " latest backups of an object store's volumes do not match.",
         phrases=("the backup of … is … late",),
@@ -516,14 +509,14 @@ class ProblemKind(StrEnum):
     BACKUP_DAMAGED = Row(
         "backup-damaged",
         Severity.WARNING,
-        Remedy.BACKUPS,
+        None,
         "A check found damage in a volume's backups, and no later one has succeeded.",
         phrases=("the backups of volume … are damaged",),
     )
     BACKUP_PRUNE_FAILED = Row(
         "backup-prune-failed",
         Severity.WARNING,
-        Remedy.BACKUPS,
+        None,
         "The last attempt to remove a volume's expired backups, or to free unused space on the"
         " target, failed.",
         phrases=("were not pruned",),
@@ -531,7 +524,7 @@ class ProblemKind(StrEnum):
     BACKUP_VOLUME_REPLACED = Row(
         "backup-volume-replaced",
         Severity.WARNING,
-        Remedy.BACKUPS,
+        None,
         "A volume without backups has taken the name of one with a backup schedule, whose"
         " retention is suspended meanwhile.",
         phrases=("belongs to its predecessor",),
@@ -539,21 +532,21 @@ class ProblemKind(StrEnum):
     STANDBY_FAILED = Row(
         "standby-failed",
         Severity.WARNING,
-        Remedy.BACKUPS,
+        None,
         "The last update of a standby volume failed, or its updates are paused.",
         phrases=("standby volume … was not updated",),
     )
     STANDBY_LATE = Row(
         "standby-late",
         Severity.WARNING,
-        Remedy.BACKUPS,
+        None,
         "The data of a standby volume is older than two of its intervals and an hour.",
         phrases=("the data of standby volume … old",),
     )
     JOB_STALLED = Row(
         "job-stalled",
         Severity.WARNING,
-        Remedy.JOBS,
+        None,
         "A job has made no progress for 15 minutes (on a backup target, 12 hours), although it"
         " names no obstacle, such as an unreachable host or a lack of space, and is not queued"
         " behind other copies.",
@@ -562,7 +555,7 @@ class ProblemKind(StrEnum):
     SCRUB_OVERDUE = Row(
         "scrub-overdue",
         Severity.WARNING,
-        Remedy.JOBS,
+        None,
         "No scrub of a volume has completed for twice `scrub.interval_h`, and it has been due"
         " for at least a day. A detach or a move aborts a scrub, and a degraded volume gets none."
         " Scrubs that keep skipping the same segment do not count. A new manager needs 10 minutes"
@@ -572,7 +565,7 @@ class ProblemKind(StrEnum):
     RACK_SHARED = Row(
         "rack-shared",
         Severity.WARNING,
-        Remedy.SETTINGS,
+        None,
         "Legs of a segment share a rack, although another rack has suitable disks.",
         phrases=("share a rack",),
     )
@@ -593,28 +586,28 @@ class ProblemKind(StrEnum):
     TRANSPORT_UNSAFE = Row(
         "transport-unsafe",
         Severity.WARNING,
-        Remedy.SETTINGS,
+        None,
         "A volume of layout mirror uses NVMe/TCP. Change its transport or layout.",
         phrases=("a failed flush silently leaves one copy",),
     )
     BAD_POLICY = Row(
         "bad-policy",
         Severity.WARNING,
-        Remedy.SETTINGS,
+        None,
         "A policy names a backup target or a head that no longer exists.",
         phrases=("policy … cannot be applied",),
     )
     NODE_DUPLICATE = Row(
         "node-duplicate",
         Severity.WARNING,
-        Remedy.COPIES,
+        None,
         "A second machine has the identity of a connected node, and is refused.",
         phrases=("is claimed by two machines",),
     )
     DISK_COPIED = Row(
         "disk-copied",
         Severity.WARNING,
-        Remedy.COPIES,
+        None,
         "A node has a copy of another node's disk, or another path to it. It is not used. If it"
         " has later changes, it may be the original.",
         phrases=("is a copy of", "may be the original of"),
@@ -622,7 +615,7 @@ class ProblemKind(StrEnum):
     CLOCK_SKEW = Row(
         "clock-skew",
         Severity.WARNING,
-        Remedy.CERTIFICATES,
+        None,
         "A host's clock differs from the manager's by more than 30 seconds.",
         phrases=("differs from that on",),
     )
@@ -644,7 +637,7 @@ class ProblemKind(StrEnum):
     NODE_UNSEEN = Row(
         "node-unseen",
         Severity.WARNING,
-        Remedy.RECOVERY,
+        None,
         "A node was absent when the database was rebuilt, or when a standby manager took over.",
         phrases=(
             "was offline when the manager's database was rebuilt",
@@ -655,28 +648,28 @@ class ProblemKind(StrEnum):
     DISK_UNSEEN = Row(
         "disk-unseen",
         Severity.ERROR,
-        Remedy.RECOVERY,
+        None,
         "A disk was absent when the database was rebuilt.",
         phrases=("disk … is unseen",),
     )
     FOLLOWER_MISSING = Row(
         "follower-missing",
         Severity.ERROR,
-        Remedy.RECOVERY,
+        None,
         "A recovery has not found a follower of a volume, whose units therefore do not start.",
         phrases=("is missing … of its followers",),
     )
     DISKS_UNKNOWN = Row(
         "disks-unknown",
         Severity.WARNING,
-        Remedy.RECOVERY,
+        None,
         "A node has disks of this cluster that were absent when the database was rebuilt.",
         phrases=("that the manager does not know",),
     )
     SPLIT_BRAIN = Row(
         "split-brain",
         Severity.ERROR,
-        Remedy.RECOVERY,
+        None,
         "A volume was used on both sides of a recovery or a forced attach. Delete or rename the"
         " second volume, or let it replace the first.",
         phrases=("has a split brain",),
@@ -684,7 +677,7 @@ class ProblemKind(StrEnum):
     CLUSTER_DUPLICATE = Row(
         "cluster-duplicate",
         Severity.ERROR,
-        Remedy.RECOVERY,
+        None,
         "A recovery ran on a host that the rest of the cluster has removed or does not know, or an"
         " old manager has started after the cluster was founded again. Both sides are running.",
         phrases=("a second copy of this cluster runs",),
@@ -692,7 +685,7 @@ class ProblemKind(StrEnum):
     RESTORE_INTERRUPTED = Row(
         "restore-interrupted",
         Severity.WARNING,
-        Remedy.RECOVERY,
+        None,
         "A volume was being restored when the manager's database was lost.",
         phrases=("the restore of volume … was interrupted",),
     )
