@@ -163,12 +163,20 @@ async def view(host: claims.Host, volume: str) -> views.ShareView:
     return (await host.ask(request, views.ShareList)).shares[0]
 
 
+async def _has_just_moved(host: claims.Host, share: views.ShareView) -> bool:
+    request = requests.ListVolumes(volume=share.id, brief=True)
+    if not (moved_s := (await host.ask(request, views.VolumeList)).volumes[0].moved_s):
+        return False
+    status = await host.ask(requests.ShowStatus(brief=True), views.ClusterStatus)
+    return status.time_s - moved_s < _RECONNECT_S
+
+
 async def stop(host: claims.Host, volume: str) -> None:
     """Detaches a share that has no clients. Their mounts would hang. The head reports an unmount
     with a delay, and its successor knows of a client only when that has reconnected."""
     now_s = asyncio.get_running_loop().time
     began_s, share = now_s(), await view(host, volume)
-    head, is_interrupted = share.head, False
+    head, is_interrupted = share.head, await _has_just_moved(host, share)
     while share.state != "stopped":
         is_interrupted |= (share.head, share.state) != (head, "serving")
         wait_s = _RECONNECT_S if is_interrupted else _UNMOUNT_S if share.clients else 0
