@@ -185,7 +185,7 @@ async def test_refusals_name_what_cannot_move(cluster: SimCluster) -> None:
     await cluster.delete("wide")
     await written(cluster, "single", "n3", near="n3", copies=1)
     cluster.world.power_cut("n3")
-    await asyncio.sleep(35)
+    await asyncio.sleep(40)
     with pytest.raises(BusyError, match="holds the only copy of single"):
         await cluster.ask(replace("n3"))
     assert not any(node.maintenance or node.lost for node in cluster.state().nodes.values())

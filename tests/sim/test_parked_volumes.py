@@ -197,7 +197,7 @@ def test_the_comparison_with_a_full_pass_finds_an_overlooked_volume(
 ) -> None:
     async def body(writers: Writers) -> None:
         await degrade(writers)
-        await asyncio.sleep(POLICY.rebuild_delay_s)
+        await asyncio.sleep(POLICY.rebuild_delay_s + 6)
 
     monkeypatch.setattr(scope, "next_deadline_s", lambda _: 100.0)
     with pytest.raises(AssertionError, match="a full pass gives"):

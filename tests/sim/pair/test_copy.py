@@ -109,7 +109,9 @@ async def keep_managing(site, fault, *, reboots, within_s):
     spoil_system_disk(site, standby, fault)
     assert await longest_commit_s(site, 30) < within_s
     if reboots:
-        await site.reboot(manager)
+        site.world.power_cut(manager)
+        await asyncio.sleep(8)
+        site.boot(manager)
         await site.until("the manager leads", 10, lambda: site.leads(manager))
         await site.write_on(manager, "a")
     problem = await site.await_problem("standby-manager-outdated", 10)

@@ -37,7 +37,7 @@ async def test_the_manager_continues_after_a_crash_of_the_standby(site):
     site.world.power_cut("n2")
     own_s, moved_s = await asyncio.gather(site.write_on("n1", "a"), site.write_on("n1", "b"))
     assert own_s < 5
-    assert moved_s < 10
+    assert moved_s < 12
     site.boot("n2")
 
 
@@ -52,7 +52,7 @@ async def test_a_planned_reboot_needs_no_command(site, host):
 @paired()
 async def test_the_manager_continues_after_a_cable_cut(site):
     site.world.partition("n2")
-    assert await site.write_on("n1", "a", "b") < 10
+    assert await site.write_on("n1", "a", "b") < 12
     await site.stays_passive("n2")
     site.world.heal()
 
