@@ -34,6 +34,36 @@ def test_other_options_are_refused(text: str) -> None:
         checked_mount_options(text)
 
 
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("defaults,noatime,_netdev,nofail", "noatime"),
+        ("rw,relatime,acl,user_xattr,inode64", ""),
+        ("pquota,uquota,usrquota,gquota", "usrquota,grpquota,prjquota"),
+        ("compress=zstd:1,noatime", "noatime,compress=zstd:1"),
+        ("compress-force", "compress-force"),
+    ],
+)
+def test_the_usual_options_of_an_fstab_are_accepted(text: str, expected: str) -> None:
+    assert ",".join(checked_mount_options(text)) == expected
+
+
+@pytest.mark.parametrize(
+    ("text", "advice"),
+    [
+        ("context=system_u:object_r:mysqld_db_t:s0", "restorecon"),
+        ("discard=async", "vastsky-trim"),
+        ("compress=zstd:16", "choose from"),
+        ("compress=lzo suid", "choose from"),
+        ("compress=lzo,compress=zstd", "remove one"),
+    ],
+)
+def test_a_refused_option_has_an_alternative(text: str, advice: str) -> None:
+    with pytest.raises(InvalidError) as raised:
+        checked_mount_options(text)
+    assert advice in raised.value.hint
+
+
 @pytest.mark.parametrize(("option", "is_needed"), [("grpquota", True), ("noatime", False)])
 def test_quotas_on_ext4_need_their_kernel_module(option: str, is_needed: bool) -> None:
     mount = Mount(created=True, options=(option,))

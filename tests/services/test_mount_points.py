@@ -119,6 +119,18 @@ def test_quotas_are_not_accepted_without_effect(head, device):
     assert head.step("mount_start", "mount() { :; }") == ""  # not every kernel has quotas
 
 
+@pytest.mark.long
+def test_only_btrfs_is_compressed(head, tmp_path):
+    require_program("mkfs.btrfs", "btrfs-progs")
+    with loop_device(tmp_path, 128 * MIB) as device:
+        head.configure(at(PATH, NEW, create=True, options=("compress=zstd:1",)), device)
+        assert "only Btrfs can compress" in head.step("mount_start")
+        head.sh(f"mkfs.btrfs -q --force {device}")
+        assert head.step("mount_start") == ""
+        assert "compress=zstd:1" in head.sh(f"findmnt --noheadings --output OPTIONS {PATH}")
+        assert head.step("mount_stop") == ""
+
+
 def test_a_new_file_system_gets_the_quotas(head, device):
     head.configure(at(PATH, NEW, create=True, options=("grpquota", "prjquota")), device)
     assert head.step("mount_start", "mount() { :; }") == ""

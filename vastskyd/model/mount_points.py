@@ -11,7 +11,17 @@ MOUNT_OPTIONS: Final = (
     "noatime", "nodiratime", "lazytime", "noexec", "usrquota", "grpquota", "prjquota",
 )  # fmt: skip
 """None of these weakens durability, or gives a volume's files privileges on the head."""
-_ALWAYS_SET: Final = ("nosuid", "nodev")
+_COMPRESSION: Final = re.compile(r"compress(-force)?(=(lzo|zlib(:[1-9])?|zstd(:([1-9]|1[0-5]))?))?")
+_XFS_NAMES: Final = {"uquota": "usrquota", "gquota": "grpquota", "pquota": "prjquota"}
+# These are in effect anyway, or only tell the reader of an fstab when to mount.
+_IGNORED: Final = (
+    "", "nosuid", "nodev", "defaults", "rw", "relatime", "async", "acl", "user_xattr", "inode64",
+    "auto", "noauto", "nouser", "nofail", "_netdev",
+)  # fmt: skip
+_ALTERNATIVES: Final = {
+    "context": "label the files instead, with `semanage fcontext` and `restorecon -R`",
+    "discard": "omit it; vastsky-trim@.timer regularly returns unused blocks to a thin pool",
+}
 _PATH_LENGTH_MAX: Final = 200
 # These characters mean nothing to bash, to systemd's unit files or in /proc/mounts.
 _PATH: Final = re.compile(r"(/(?!\.\.?(/|\Z))[A-Za-z0-9_.@+-]+)+")
@@ -57,13 +67,20 @@ def checked_mount_point(text: str) -> str:
 def checked_mount_options(text: str) -> tuple[str, ...]:
     """Returns the options in canonical order, or raises InvalidError.
 
-    >>> checked_mount_options("noexec,nodev,noatime")
-    ('noatime', 'noexec')
+    >>> checked_mount_options("defaults,noexec,nodev,pquota,noatime")
+    ('noatime', 'noexec', 'prjquota')
     """
-    wanted = {option.strip() for option in text.split(",")}
-    if unknown := sorted(wanted - {"", *MOUNT_OPTIONS, *_ALWAYS_SET}):
+    given = {_XFS_NAMES.get(each, each) for each in map(str.strip, text.split(","))}
+    compression = sorted(filter(_COMPRESSION.fullmatch, given))
+    if unknown := sorted(given - {*MOUNT_OPTIONS, *_IGNORED, *compression}):
+        choices = f"choose from {', '.join(MOUNT_OPTIONS)}, and compress= for Btrfs"
+        alternative = _ALTERNATIVES.get(unknown[0].partition("=")[0])
         raise InvalidError(
             f"the mount option {unknown[0][:80]!r} is not supported",
-            hint=f"choose from {', '.join(MOUNT_OPTIONS)}; nosuid and nodev are always set",
+            hint=alternative or f"{choices}; nosuid and nodev are always set",
         )
-    return tuple(each for each in MOUNT_OPTIONS if each in wanted)
+    if len(compression) > 1:
+        raise InvalidError(
+            f"the mount options {compression[0]} and {compression[1]} conflict", hint="remove one"
+        )
+    return (*(each for each in MOUNT_OPTIONS if each in given), *compression)

@@ -9,6 +9,8 @@ mount_start() {
         prepare_file_system
         check_mount_point # again, because a check of the file system can take hours
         [[ $TYPE != ext? ]] || check_quotas
+        [[ $MOUNT_OPTIONS != *compress* || $TYPE == btrfs ]] ||
+            unusable "only Btrfs can compress, but the volume contains $TYPE; change --mount-options"
         [[ -z $SMB_GROUP ]] || tune_for_share
         create_mount_point
         : >"$SETTINGS/mounted"

@@ -339,9 +339,10 @@ class ServeMount(ChangeRequest):
     API: Omit it to keep the current one."""
     mount_options: str | None = None
     """A comma-separated list of `noatime`, `nodiratime`, `lazytime`, `noexec`, `usrquota`,
-    `grpquota` and `prjquota`; empty for none. Replaces the current list, and mounts the volume
-    again. On ext4, set quotas when the file system is created, or first enable them with
-    `tune2fs -Q`. API: Omit it to keep the current list."""
+    `grpquota`, `prjquota`, and `compress=` for Btrfs; empty for none. `defaults` and the like are
+    ignored. Replaces the current list, and mounts the volume again. On ext4, set quotas when the
+    file system is created, or first enable them with `tune2fs -Q`.
+    API: Omit it to keep the current list."""
 
 
 class SetPaused(ChangeRequest):
