@@ -220,3 +220,21 @@ def test_the_next_vastskyd_restores_the_guards(head) -> None:
     assert head.path("/run/vastsky/unguarded").exists()
     asyncio.run(guards.apply(()))
     assert not head.path("/run/vastsky/unguarded").exists()
+
+
+@pytest.mark.default_cases("with-units")
+@pytest.mark.parametrize("sealed", [(), (OWN,)], ids=["with-units", "without-units"])
+def test_a_flag_that_only_the_mount_needed_is_lifted_after_a_crash(head, device, sealed):
+    head.sh(f"install -d -o 4001 /srv/app; mkdir {OWN}; touch {OWN}/local")
+    own = replace(PLAIN.serving, mount=Mount(create=True, path=OWN))
+    head.directory.remove()
+    head.configure(replace(PLAIN, serving=own), device)
+    assert head.step("mount_start") == ""
+    head.sh(f"umount {OWN}")
+    head.directory.remove()
+    head.guard(sealed=sealed)  # as one that has begun just before a mount
+    assert not head.takes_writes(OWN)
+    head.sh("rm -r /run/vastsky/pinned")
+    head.guards = Guards(head, head.directory.path.parent, head.path("/proc"))
+    assert head.guard(sealed=sealed).misplaced == ()
+    assert head.takes_writes(OWN)

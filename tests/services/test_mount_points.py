@@ -78,6 +78,69 @@ def test_the_step_refuses_a_parent_that_others_can_modify(head, device, change):
     assert head.sh("ls -A /srv/app") == ""
 
 
+def test_the_step_refuses_a_direct_parent_that_all_can_modify(head, device):
+    head.sh("mkdir /srv/app; mkdir -m 1777 /srv/app/lib")
+    head.configure(at(PATH, NEW, create=True), device)
+    assert "/srv/app/lib can be modified by an account other" in head.step("mount_start")
+
+
+WITH_UNITS = at(PATH, SERVICE, create=True)
+
+
+def is_immutable(head, path):
+    """Looks below the mount."""
+    flags = head.sh(f"unshare --mount sh -c 'umount {PATH} 2>/dev/null; lsattr -d {path}'")
+    return "i" in flags.split()[0]
+
+
+@pytest.mark.default_cases("owner")
+@pytest.mark.parametrize("parent", ["-o 4001 -m 700", "-g 4001 -m 2775"], ids=["owner", "group"])
+def test_a_mount_point_in_a_services_directory_cannot_be_replaced(head, device, parent):
+    head.sh(f"install -d {parent} /srv/app/lib; mkdir {PATH}; touch {PATH}/local")
+    head.configure(WITH_UNITS, device)
+    assert head.step("mount_start") == ""
+    # Where the directory is no mount point, only its flag prevents this.
+    rename = f"setpriv --reuid 4001 --regid 4001 --clear-groups mv {PATH} {PATH}.old"
+    assert "not permitted" in head.sh(f"unshare --mount sh -c 'umount {PATH}; ! {rename}'")
+    assert head.step("mount_stop") == ""
+    head.sh(f"touch {PATH}/of-its-package")
+    assert head.sh("ls -A /srv/vastsky/.sealed") == ""
+
+
+@pytest.mark.default_cases("mkdir")
+@pytest.mark.parametrize("command", ["mkdir", "chattr"])
+def test_a_mount_point_that_is_replaced_after_the_checks_is_not_used(head, device, command):
+    head.sh(f"install -d -o 4001 /srv/app/lib; mkdir {PATH} /srv/other")
+    head.configure(WITH_UNITS, device)
+    stub = f"""{command}() {{
+        if [[ $* == "-p {PATH}" || $* == "+i ." ]]; then
+            mv {PATH} /srv/old; ln -s /srv/other {PATH}
+        fi
+        command {command} "$@"
+    }}"""
+    assert "cannot be made immutable" in head.step("mount_start", stub)
+    assert device not in head.sh("cat /proc/mounts")
+    assert not is_immutable(head, "/srv/other")
+    assert not is_immutable(head, "/srv/old")
+
+
+@pytest.mark.long
+def test_a_mount_point_without_flags_needs_a_parent_of_roots(head, device):
+    head.sh("install -d -o 4001 /srv/app/lib")
+    head.configure(WITH_UNITS, device)
+    assert "cannot be made immutable" in head.step("mount_start", "chattr() { return 1; }")
+    head.sh("chown 0 /srv/app/lib")
+    assert head.step("mount_start", "chattr() { return 1; }") == ""
+
+
+@pytest.mark.long
+def test_an_empty_mount_point_without_units_stays_immutable(head, device):
+    head.sh("install -d -o 4001 /srv/app/lib")
+    head.configure(at(PATH, NEW, create=True, owner="daemon"), device)
+    assert head.step("mount_start") == head.step("mount_stop") == ""
+    assert is_immutable(head, PATH)
+
+
 @pytest.mark.long
 def test_the_directory_of_dynamic_users_is_created_private(head, device):
     head.sh("mount -t tmpfs -o mode=755 none /var/lib")
@@ -165,13 +228,14 @@ def test_a_link_is_refused_before_the_services_stop(tmp_path):
         (0, 0o1777, MountPointFault.PUBLIC),
     ],
 )
-def test_only_root_may_modify_a_parent(tmp_path, uid, mode, fault):
+def test_only_the_direct_parent_may_belong_to_a_service(tmp_path, uid, mode, fault):
     require_capability(CAP_SYS_ADMIN, "create root's directories")
     (parent := tmp_path / "1/root/app").mkdir(parents=True)
     os.chown(parent, uid, 0)
     parent.chmod(mode)
-    found = mount_points.inspect(["/app", "/app/17/main"], tmp_path / "served", tmp_path)
-    assert [each.fault for each in found] == [None, fault]
+    found = mount_points.inspect(["/app", "/app/17", "/app/17/main"], tmp_path / "none", tmp_path)
+    direct = fault if fault is MountPointFault.PUBLIC else None
+    assert [each.fault for each in found] == [None, direct, fault]
 
 
 def test_inspection(tmp_path):

@@ -139,7 +139,25 @@ async def test_a_path_below_another_accounts_directory_is_refused(site):
     await site.create()
     await asyncio.sleep(MOUNT_POINTS_AGAIN_S + 1)
     output = await site.refused(f"{SERVE} --mkfs --mount-point /var/lib/pg/17/main")
-    assert "use /var/lib/pg as the mount point" in output
+    assert "use /var/lib/pg or a directory directly in it" in " ".join(output.split())
+
+
+@pytest.mark.long
+@story(allowed_mount_points=("/var/lib/pgsql/data",))
+async def test_a_service_fails_over_in_its_accounts_home_directory(site):
+    """As PostgreSQL does on Fedora. Its package can write there wherever the volume is absent."""
+    data = "/var/lib/pgsql/data"
+    for number, head in enumerate((site.n1, site.n2)):
+        head.add_accounts(db=4001 + number)
+        head.install("db.service", UNIT.replace(DATA, data))
+        head.sh(f"install -d -m 700 -o db /var/lib/pgsql {data}")
+    await site.serve(f"--mount-point {data} --owner db --unit db.service")
+    site.power_cut("n1")
+    await site.reaches("serving", "n2")
+    assert site.n2.sh(f"wc -l <{data}/starts") == "2"
+    assert not site.n1.succeeds(f"touch {data}/local")
+    site.power_on("n1")
+    await site.until("it is writable", 300, lambda: site.n1.succeeds(f"touch {data}/local"))
 
 
 @pytest.mark.long

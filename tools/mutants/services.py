@@ -59,6 +59,13 @@ MUTANTS = (
         f"{_PATHS}::test_only_the_volume_gets_the_owner[mount]",
     ),
     mutant(
+        "service-mount-point-is-not-pinned",
+        "the account that owns a mount point's parent redirects root's mount with a link",
+        f"{_SERVED}/steps/mount.bash",
+        ("in_open_root pin_mount_point", "true"),
+        f"{_PATHS}::test_a_mount_point_that_is_replaced_after_the_checks_is_not_used[mkdir]",
+    ),
+    mutant(
         "service-parent-is-writable",
         "a volume is mounted at a path that another account can redirect",
         f"{_SERVED}/steps/mount.bash",

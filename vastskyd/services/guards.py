@@ -26,6 +26,7 @@ from vastskyd.services.units.systemd import Systemd
 log = logging.getLogger(__name__)
 
 _UNIT: Final = "vastsky-guard.service"
+_SEALED: Final = f"{MOUNT_ROOT}/.sealed"
 _RETRY_S: Final = 120.0
 _REPORTED_MAX: Final = 8
 _LIBC: Final = ctypes.CDLL(None, use_errno=True)
@@ -54,7 +55,7 @@ class Guards:
         return tuple(found)
 
     def sealed(self) -> tuple[str, ...]:
-        names = (each.rpartition("/")[2] for each in self._entries(f"{MOUNT_ROOT}/.sealed"))
+        names = (each.rpartition("/")[2] for each in self._entries(_SEALED))
         return tuple(filter(is_plain_path, (each.replace(":", "/") for each in names)))
 
     async def apply(
@@ -106,7 +107,7 @@ class Guards:
         states = mount_points.inspect(
             list(filter(is_plain_path, paths)), self._settings, self._proc
         )
-        unwanted = set(recorded).difference(sealed)
+        unwanted = {each for each in recorded if each not in sealed or self._was_pinned(each)}
         mounted = MountPointFault.MOUNTED
         opened = [e.path for e in states if e.path in unwanted and e.fault is not mounted]
         # Files that were there first may be a package's, whose upgrade must be able to add others.
@@ -131,6 +132,12 @@ class Guards:
             misplaced=tuple(filter(is_plain_path, misplaced))[:_REPORTED_MAX],
         )
         return report, opened
+
+    def _was_pinned(self, path: str) -> bool:
+        """Returns whether only a mount needed the flag, which a crash has left behind."""
+        with suppress(OSError):
+            return bool(os.stat(f"{self._host}{_SEALED}/{path.replace('/', ':')}").st_size)
+        return False
 
     def _entries(self, directory: str) -> list[str]:
         with suppress(OSError):

@@ -38,14 +38,15 @@ def _mounted_paths(proc: Path) -> set[str]:
     return set()
 
 
-def _fault(status: os.stat_result, *, is_parent: bool) -> MountPointFault | None:
+def _fault(status: os.stat_result, levels_above: int) -> MountPointFault | None:
     """Whoever can write to a parent can replace the rest of the path with a link. The sticky bit
-    does not prevent that for an entry that is missing or theirs. An ACL shows in the group bits."""
+    does not prevent that for an entry that is missing or theirs. An ACL shows in the group bits.
+    The mount's step makes the mount point itself immutable, so a service may own its parent."""
     if not stat.S_ISDIR(status.st_mode):
         return MountPointFault.LINK if stat.S_ISLNK(status.st_mode) else MountPointFault.FILE
-    if is_parent and status.st_mode & stat.S_IWOTH:
+    if levels_above and status.st_mode & stat.S_IWOTH:
         return MountPointFault.PUBLIC
-    if is_parent and (status.st_uid != 0 or status.st_mode & stat.S_IWGRP):
+    if levels_above > 1 and (status.st_uid != 0 or status.st_mode & stat.S_IWGRP):
         return MountPointFault.WRITABLE
     return None
 
@@ -55,7 +56,7 @@ def _state(path: str, root: Path, mounted: set[str]) -> MountPointState:
         return MountPointState(path=path, fault=MountPointFault.MOUNTED, at=path)
     with suppress(OSError):  # a missing directory is created
         for part in (*reversed(PurePath(path).parents[:-1]), PurePath(path)):
-            if fault := _fault(os.lstat(f"{root}{part}"), is_parent=str(part) != path):
+            if fault := _fault(os.lstat(f"{root}{part}"), path.count("/") - str(part).count("/")):
                 return MountPointState(path=path, fault=fault, at=str(part))
         with os.scandir(f"{root}{path}") as entries:
             return MountPointState(path=path, has_files=any(entries))

@@ -116,7 +116,7 @@ _FAULT_TEXTS: Final = {
     ),
     MountPointFault.WRITABLE: (
         "can be modified by an account other than root",
-        "let only root write to it, or use {at} as the mount point",
+        "let only root write to it, or use {at} or a directory directly in it as the mount point",
     ),
     MountPointFault.PUBLIC: (
         "can be modified by all accounts",

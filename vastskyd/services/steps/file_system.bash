@@ -125,8 +125,9 @@ print(count)' "$@") || fail "cannot read the volume"
 # e2fsck 1.47 can fail to replay fast commits, and then discards the whole journal. Linux replays them.
 replay_fast_commits() {
     [[ $superblock == *fast_commit*needs_recovery* ]] || return 0
+    create_mount_point
     : >"$SETTINGS/mounted"
-    must "replay the journal" mount -t "$TYPE" -o "$MOUNT_OPTIONS,X-mount.mkdir" "$DEVICE" "$MOUNT"
+    must "replay the journal" mount -t "$TYPE" -o "$MOUNT_OPTIONS" "$DEVICE" "$MOUNT"
     must "unmount $MOUNT" unmount
 }
 

@@ -4,7 +4,10 @@
 # so a failure to set the flag never keeps a volume from being mounted.
 readonly MOUNT_ROOT=/srv/vastsky
 # Has an empty file for each immutable path from --mount-point, with colons instead of slashes.
+# A file that is not empty stands for a flag that is only needed while the volume is mounted.
 readonly SEALED=$MOUNT_ROOT/.sealed
+# Has a file of the same name, with the volume's ID, while a mount relies on the flag.
+readonly PINNED=/run/vastsky/pinned
 readonly CONDITION=50-vastsky.conf
 
 # After a downgrade, these steps outlive their release, and the earlier one cannot lift the flag.
@@ -20,8 +23,12 @@ has_entries() (
 # set_flag +i|-i DIRECTORY. A mount that arrives meanwhile does not cover the working directory.
 set_flag() (
     [[ $1 == -i ]] || may_guard || return 0
-    ! is_mounted "$2" && [[ ! -L $2 ]] && cd "$2" && ! is_mounted "$2" && chattr "$1" . || true
+    ! is_mounted "$2" && [[ ! -L $2 ]] && cd "$2" && is_at "$2" && ! is_mounted "$2" &&
+        chattr "$1" . || true
 ) 2>/dev/null
+
+# Returns whether the working directory has this path, although another account may be replacing it.
+is_at() { [[ $1 == "$MOUNT_ROOT"/* || $(readlink /proc/self/cwd) == "$1" ]]; }
 
 # in_open_root COMMAND...: runs it while entries can be created and removed.
 in_open_root() (
@@ -64,9 +71,37 @@ seal_own_mount_point() {
     : >"$SEALED/${1//\//:}" && set_flag +i "$1"
 }
 
-open_own_mount_point() {
+open_own_mount_point() { in_open_root open_unless_pinned "$1"; }
+
+open_unless_pinned() {
+    [[ ! -e $PINNED/${1//\//:} ]] || return 0
     set_flag -i "$1"
     is_mounted "$1" || rm -f "$SEALED/${1//\//:}"
+}
+
+# Keeps an account that can write to the parent from replacing the mount point with a link, which
+# mount(8), the other steps and systemd would follow as root. The mount itself does not prevent that
+# in other mount namespaces. Needs the lock of in_open_root.
+pin_mount_point() (
+    local name=${MOUNT//\//:}
+    may_guard && mkdir -p "$SEALED" "$PINNED" || return
+    [[ -e $SEALED/$name ]] || echo "$ID" >"$SEALED/$name" || return
+    echo "$ID" >"$PINNED/$name" && cd "$MOUNT" && is_at "$MOUNT" || return
+    ! is_mounted "$MOUNT" && chattr +i . || return
+    # Reading the parent waits for a rename or removal that has already checked the flag.
+    : "${MOUNT%/*}"/*
+    if ! is_at "$MOUNT"; then
+        chattr -i .
+        return 1
+    fi
+)
+
+# After a crash, vastsky-guard.service lifts the flag.
+unpin_mount_point() {
+    local name=${MOUNT//\//:}
+    [[ -e $PINNED/$name && $(<"$PINNED/$name") == "$ID" ]] || return 0
+    rm "$PINNED/$name"
+    [[ ! -s $SEALED/$name ]] || open_own_mount_point "$MOUNT" || true
 }
 
 # A service's own path stays writable, because its package's scripts write there.

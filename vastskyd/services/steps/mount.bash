@@ -32,6 +32,11 @@ create_mount_point() {
     must "create the mount point" create_own_mount_point "$MOUNT"
     # Now, because the mount covers the directory, and the head may crash.
     [[ -n $UNITS ]] || seal_own_mount_point "$MOUNT" || true
+    local found
+    found=$(first_modifiable "${MOUNT%/*}/")
+    [[ -z $found ]] || in_open_root pin_mount_point ||
+        fail "${MOUNT%/*} can be modified by an account other than root, and $MOUNT cannot be made" \
+            "immutable; let only root write to ${MOUNT%/*}, or choose a mount point outside it"
 }
 
 create_own_mount_point() {
@@ -76,16 +81,21 @@ check_mount_point() {
 }
 
 # Whoever can write to a parent can replace the rest of the path with a link: see mount_points.py.
+# Only the mount point itself can be protected from that, by pin_mount_point.
 check_parents() {
     local path=$MOUNT parents=() found
     while path=${path%/*} && [[ -n $path ]]; do
         [[ ! -e $path ]] || parents=("$path" "${parents[@]}")
     done
     ((${#parents[@]})) || return 0
-    found=$(find "${parents[@]}" -maxdepth 0 \( ! -uid 0 -o -perm /022 \) -print -quit)
-    [[ -z $found ]] || fail "$found can be modified by an account other than root; let only root" \
-        "write to it, or choose a mount point that is not below it"
+    found=$(first_modifiable "${parents[@]}")
+    [[ -n $found ]] || return 0
+    [[ $found == "${MOUNT%/*}" && -n $(find "$found" -maxdepth 0 ! -perm -002) ]] ||
+        fail "$found can be modified by an account other than root; let only root write to it, or" \
+            "choose a mount point that is not below it"
 }
+
+first_modifiable() { find "$@" -maxdepth 0 \( ! -uid 0 -o -perm /022 \) -print -quit; }
 
 # Without its quota files, ext4 accepts `usrquota` and `grpquota`, but enforces nothing.
 check_quotas() {
@@ -132,7 +142,12 @@ mount_reload() {
 }
 
 mount_stop() {
-    [[ -e $SETTINGS/mounted ]] || return 0
+    [[ ! -e $SETTINGS/mounted ]] || release_mount
+    unpin_mount_point
+    rm -f "$SETTINGS/mounted"
+}
+
+release_mount() {
     SNAPSHOTS='' mount_versions
     release_other_mounts
     # A snapshot keeps the mount busy for a moment.
@@ -144,7 +159,6 @@ mount_stop() {
     ! has_own_mount || must "unmount $MOUNT" unmount
     UNITS='' bind_units
     [[ -n $KEEPS_MOUNT_POINT ]] || is_mounted "$MOUNT" || in_open_root remove_sealed_mount_point || true
-    rm "$SETTINGS/mounted"
 }
 
 has_own_mount() {
