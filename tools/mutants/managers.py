@@ -26,8 +26,8 @@ MUTANTS = (
     mutant(
         "new-leader-has-just-started",
         "a leader that has just started fences a head that has yet to connect",
-        "vastskyd/manager/state/first_reports.py",
-        ("running_s >= FIRST_CONTACT_S", "running_s >= 0"),
+        "vastskyd/manager/leadership/contacts.py",
+        ("self._clock.monotonic_s() >= self._settled_s", "True"),
         f"{_NEW}::test_leader_that_has_just_started_gives_a_head_time_to_connect",
     ),
     mutant(
