@@ -296,6 +296,7 @@ done
 
 %files -f vastskyd.lang
 %license LICENSE
+%{_bindir}/vastsky-probe
 %{_bindir}/vastskyd
 %{_libexecdir}/vastskyd
 %dir %{_sysconfdir}/vastsky
@@ -321,6 +322,7 @@ done
 %{_datadir}/dbus-1/system-services/org.vastsky.Vastsky1.service
 %{_datadir}/dbus-1/system.d/org.vastsky.Vastsky1.conf
 %{_datadir}/polkit-1/actions/org.vastsky.vastsky1.policy
+%{_mandir}/man1/vastsky-probe.1*
 %{_mandir}/man5/*.5*
 %{_mandir}/man7/*.7*
 %{_mandir}/man8/vastskyd.8*

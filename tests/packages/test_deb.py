@@ -73,6 +73,8 @@ def test_each_file_is_in_one_package(packages: dict[str, Package]) -> None:
 def test_files_are_in_the_expected_packages(packages: dict[str, Package]) -> None:
     where = {file: name for name, package in packages.items() for file in package.files}
     daemon = (
+        "/usr/bin/vastsky-probe",
+        "/usr/share/man/man1/vastsky-probe.1.gz",
         "/usr/bin/vastskyd",
         "/usr/share/locale/de/LC_MESSAGES/vastskyd.mo",
         "/etc/vastsky/vastskyd.toml",

@@ -13,17 +13,20 @@ import pytest
 
 from tests.stories.head_fixtures import gate
 from tests.stories.site_fixtures import story
+from tests.waiting import block_until
 from vastskyd.head.volume_services import POLL_S
+from vastskyd.services.units import probe
 
 PAGE = (Path(__file__).resolve().parents[2] / "docs/guide/from-pacemaker.md").read_text()
-UNIT, MONITOR, DATA = "mariadb.service", "mariadb-monitor.service", "/var/lib/mysql"
+UNIT, MONITOR, DATA = "mariadb.service", "mariadb-probe.service", "/var/lib/mysql"
 # Heads have no floating addresses here, and /usr is read-only.
 IN_THE_STORY = {
     "shop": "db", "host1": "n1", "host2": "n2", "100G": "64M",
     " --address 192.0.2.110/24 --host-network": "",
-    "/usr/local/lib/": "/var/lib/", "mariadb -e": "sh /var/lib/client.sh",
-    "sleep 10": "sleep 0.05", "KILL 10": "KILL 1",
+    "=vastsky-probe": "=python3 /var/lib/probe.py --interval 0.05 --timeout 1",
+    "mariadb -e": "sh /var/lib/client.sh",
 }  # fmt: skip
+PROBE = Path(probe.__file__).read_text()
 SERVER = f"""
     {gate(UNIT)}
     rm -f /run/queries; mkfifo /run/queries
@@ -59,8 +62,6 @@ async def follow(site, title, *, imports=True):
         path = block.partition("\n")[0].removeprefix("# ")
         if path.startswith("/etc/systemd/system/"):
             site.install(path.removeprefix("/etc/systemd/system/"), block)
-        elif path.startswith("/var/"):
-            put(site, path, block)
         for command in re.findall(r"^n1# vastskyctl (.*)", block, re.M):
             if " import " not in command:
                 await site.run(command)
@@ -90,6 +91,7 @@ async def migrate(site, *, imports=True):
     """Leaves the service on n2."""
     put(site, "/var/lib/server.sh", SERVER)
     put(site, "/var/lib/client.sh", CLIENT)
+    put(site, "/var/lib/probe.py", PROBE)
     site.install(UNIT, SERVER_UNIT)
     for head in site.systems.values():
         head.add_accounts(mysql=4001)
@@ -158,7 +160,6 @@ async def test_the_monitor_kills_a_hung_service_once_and_follows_a_move(site):
         await asyncio.sleep(2 * POLL_S)
         assert (head.shown(UNIT), (await site.volume("db")).service.restarts) == ("active", 1)
         grows(head, "/run/probes", 15)  # it recovers, and does not answer yet
-        assert "has not answered since its start" in head.log()
     answers(head)
     assert kills(head) == 1
     await site.run("volume move db n1")
@@ -169,7 +170,7 @@ async def test_the_monitor_kills_a_hung_service_once_and_follows_a_move(site):
 @pytest.mark.long
 @recipe
 async def test_the_monitor_survives_restarts_by_systemd(site):
-    """Debian's unit has Restart=, and PartOf= passes each restart on to the monitor."""
+    """Debian's unit has Restart=."""
     site.install(f"{UNIT}.d/restart.conf", "[Service]\nRestart=on-abnormal\nRestartSec=0.2")
     await monitored(site)
     head = site.n2
@@ -186,7 +187,7 @@ async def test_the_monitor_survives_restarts_by_systemd(site):
 async def test_the_monitor_waits_during_a_pause_of_writes(site):
     await monitored(site)
     head, pid = site.n2, site.n2.shown(UNIT, "MainPID")
-    blocked = f"pgrep --runstates D --parent {head.shown(MONITOR, 'MainPID')} touch"
+    blocked = f"grep -q 'State:.D' /proc/{head.shown(MONITOR, 'MainPID')}/status"
     for _ in range(2):
         with paused_writes(head):
             head.wait_for(blocked)
@@ -205,6 +206,44 @@ async def test_the_monitor_spares_a_restart_by_hand(site):
         grows(site.n2, "/run/probes", 15)
     answers(site.n2)
     assert not kills(site.n2)
+
+
+@pytest.mark.long
+@recipe
+async def test_the_monitor_spares_a_paused_service(site):
+    await monitored(site)
+    head = site.n2
+    await site.run("volume serve db --pause")
+    head.sh(f"systemctl kill --signal=STOP {UNIT}")
+    probes, sleeps = head.sh("wc -l </run/probes"), wakeups(head)
+    block_until(lambda: wakeups(head) > sleeps + 40, "the monitor has looked often")
+    assert int(head.sh("wc -l </run/probes")) <= int(probes) + 1
+    head.sh(f"systemctl kill --signal=CONT {UNIT}")
+    await site.run("volume serve db --resume")
+    answers(head)
+    assert not kills(head)
+
+
+def wakeups(head):
+    status = head.path(f"/proc/{head.shown(MONITOR, 'MainPID')}/status").read_text()
+    return int(re.search(r"^voluntary_ctxt_switches:(.*)", status, re.M)[1])
+
+
+@pytest.mark.long
+@recipe
+async def test_a_wrong_probe_exits_and_kills_nothing(site):
+    await migrate(site)
+    pid = site.n2.shown(UNIT, "MainPID")
+    run = "python3 /var/lib/probe.py --interval 0.01 --failures 1 --start-timeout 0.3"
+    for arguments, message in {
+        f"{UNIT} absent": "has not answered since its start: cannot run absent",
+        "other.service true": "it does not run here",
+        "mariadb true": "the full name",
+        f"{UNIT} --timeout 1 true": "options must precede",
+        f"--timeout nan {UNIT} true": "not a positive number",
+    }.items():
+        assert message in site.n2.sh(f"! {run} {arguments} 2>&1")
+    assert site.n2.shown(UNIT, "MainPID") == pid
 
 
 @pytest.mark.long

@@ -113,3 +113,21 @@ async def test_change_that_waits_for_a_hung_stop_says_so(site: Site) -> None:
         await asyncio.sleep(SLOW_START_S + 4 * POLL_S)
         assert f"to stop on n1: {UNIT}" in (await problem_kinds(site))["service-start-slow"]
     await site.reaches("serving", "n1")
+
+
+@pytest.mark.parametrize("end", long_except(["KILL", "TERM"], "TERM"))
+@story
+async def test_service_moves_when_its_start_limit_is_reached(site: Site, end: str) -> None:
+    """SIGTERM is a clean exit, after which systemd would unload a unit that nothing refers to."""
+    site.install(f"{UNIT}.d/to-limit.conf", "[Unit]\nStartLimitIntervalSec=1h\nStartLimitBurst=2")
+    await serve(site)
+    await asyncio.sleep(STABLE_S)  # systemd 252 forgets the count when the guard reloads it
+    site.n1.sh(f"systemctl reset-failed {UNIT}; systemctl restart {UNIT}")
+    for head in ("n1", "n2"):
+        assert site.n1.shown(UNIT) == "active"
+        site.n1.sh(f"systemctl kill --signal={end} {UNIT}")
+        site.n1.wait_for(f"! systemctl is-active {UNIT}")
+        await asyncio.sleep(STABLE_S + 3 * POLL_S)
+        await site.reaches("serving", head)
+    await site.run("volume move db n1")
+    assert site.n1.shown(UNIT) == "active"

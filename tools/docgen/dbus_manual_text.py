@@ -181,5 +181,5 @@ new number, *org.vastsky.Vastsky2*.
 SEE_ALSO = (
     "**vastskyd**(8), **vastskyctl**(1), **vastskyd.toml**(5), **vastsky-attach**(7),"
     " **vastsky-objects**(1), **vastsky-libvirt-hook**(1), **vastsky-csi**(8), **busctl**(1),"
-    " **gdbus**(1), **polkit**(8)"
+    " **gdbus**(1), **polkit**(8), **vastsky-probe**(1)"
 )

@@ -93,6 +93,13 @@ def managed(volume: ServedVolume, names: tuple[str, ...]) -> tuple[str, ...]:
     return tuple(each for each in names if each not in ignored)
 
 
+def to_reset(old: ServedVolume | None, new: ServedVolume) -> tuple[str, ...]:
+    """Returns the units whose failures systemd should forget. A user's units keep counting towards
+    their start limit until the volume is mounted again, or its settings change."""
+    counting = new.serving.units if old is not None and old.serving == new.serving else ()
+    return tuple(each for each in units(new) if each not in counting)
+
+
 def needs_remount(old: ServedVolume, new: ServedVolume) -> bool:
     def identity(volume: ServedVolume) -> tuple[object, ...]:
         mount, is_share = volume.serving.mount or Mount(), volume.serving.share is not None

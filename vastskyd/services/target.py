@@ -444,7 +444,7 @@ class ServedVolumes:
         late_failures = await self._complete_mount(old, volume) if grows_first else []
         if old is not None or volume.serving.units:
             self._polled.forget(plan.units(volume))
-            await self.systemd.reset_failed(plan.units(volume))
+            await self.systemd.reset_failed(plan.to_reset(old.volume if old else None, volume))
         elif volume.serving.address and "index" in objects.steps(volume.objects):
             await self._start_before_index(volume)
         if plan.adds_address_first(volume):
