@@ -56,8 +56,8 @@ ALLOWED_VALUES: dict[str, str] = {
     "placement.segment_max": 'a size from "1G" to "16T"',
     "placement.data_encryption": '"tls" or "none"',
     "placement.write_back_disks": '"slow" or "all"',
-    "serve.units": "a list of at most 256 names of systemd services, each once, as in"
-    ' units = ["my-db.service"]',
+    "serve.units": "a list of at most 256 names of systemd services, timers or path units, each"
+    ' once, as in units = ["my-db.service"]',
     "serve.mount_points": "a list of at most 256 absolute directories that the head itself does not"
     ' need, each once and without a trailing slash, as in mount_points = ["/var/lib/mysql"]',
     "xmlrpc.listen": "a list of this host's own IP addresses, at most 4, each once, as in"

@@ -1,7 +1,7 @@
 """Keeps a served volume's settings in /run, where its units and the next vastskyd read them."""
 
 import shutil
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from importlib import resources
 from pathlib import Path
@@ -101,13 +101,14 @@ class SettingsDirectory:
         """Returns whether a file exists, such as `mounted` or `announced` of the steps."""
         return (self.path / marker).exists()
 
-    def has_outdated_steps(self) -> bool:
+    def has_outdated_steps(self, units: Sequence[str] = ()) -> bool:
         """Returns whether a release before the previous one wrote the steps. They last until the
-        volume stops, so they can outlive several upgrades."""
+        volume stops, so they can outlive several upgrades. `units` are those to be bound."""
         try:
             return int((self.path / "level").read_bytes()) < OLDEST
         except FileNotFoundError:
             is_older = self.has("steps") and not self.has(previous_release.STEPS_MARKER)
+            is_older |= self.has("steps") and previous_release.cannot_bind(units)
             return is_older or previous_release.cannot_create_mount_point(self.has)
 
     def announced_link(self) -> str:

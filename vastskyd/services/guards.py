@@ -47,7 +47,7 @@ class Guards:
 
     def conditions(self) -> tuple[UnitCondition, ...]:
         found = []
-        for file in sorted(self._host.glob("etc/systemd/system/*.service.d/50-vastsky.conf")):
+        for file in sorted(self._host.glob("etc/systemd/system/*.d/50-vastsky.conf")):
             with suppress(OSError):
                 text = file.read_text(encoding="utf-8", errors="replace")
                 path = "".join(re.findall(r"^ConditionPathIsMountPoint=(.*)", text, re.MULTILINE))

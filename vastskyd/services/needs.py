@@ -83,7 +83,10 @@ async def unmet(
 
 async def _units(names: list[str], systemd: Systemd) -> dict[str, UnitSettings]:
     with suppress(DeviceError):
-        return await systemd.settings(names)
+        units = await systemd.settings(names)
+        jobs = await systemd.settings([each.job for each in units.values() if each.job])
+        # A timer or a path unit needs whatever its service needs.
+        return {name: jobs.get(each.job, each) for name, each in units.items()}
     return {}
 
 

@@ -46,7 +46,7 @@ from vastskyd.services.directory import ROOT, Applied, SettingsDirectory
 from vastskyd.services.guards import Guards
 from vastskyd.services.needs import accounts, unmet
 from vastskyd.services.turns import Turns
-from vastskyd.services.units import idle_units, progress, skipped_units, sockets
+from vastskyd.services.units import idle_units, progress, skipped_units, triggers
 from vastskyd.services.units.polled_units import INVOCATIONS, PolledUnits
 from vastskyd.services.units.systemd import Systemd, UnitState
 from vastskyd.transports.iscsi.volume_target import IscsiVolumes
@@ -151,7 +151,8 @@ class ServedVolumes:
             space=file_system.space(applied.volume, self.proc) if has_space else (0, 0),
             old_acls=has_acls and not directory.has("acls-inherited"),
             address_warning=self._address_warning(applied.volume),
-            idle=await idle_units.problem(applied.volume, states, self._polled, self.proc),
+            idle=await idle_units.problem(applied.volume, states, self._polled, self.proc)
+            or await idle_units.silenced(applied.volume, states, self._polled),
         )
         service = applied.volume.objects
         return await self._with_gateway(volume, service, status) if service else status
@@ -302,7 +303,7 @@ class ServedVolumes:
         return await self._guards.apply(conditions, sealed)
 
     async def serve(self, volume: ServedVolume) -> str:
-        needs_steps = self._directory(volume.volume).has_outdated_steps()
+        needs_steps = self._directory(volume.volume).has_outdated_steps(volume.serving.units)
         return await self._serve(volume, remounts=needs_steps)
 
     async def _serve(self, volume: ServedVolume, *, remounts: bool = False) -> str:
@@ -344,7 +345,9 @@ class ServedVolumes:
         states = await self.systemd.states(plan.units(volume) if users else ())
         await skipped_units.check(users, states, self.systemd)
         states = skipped_units.excuse(users, states)
-        return await idle_units.problem(volume, states, self.systemd, self.proc)
+        idle = await idle_units.problem(volume, states, self.systemd, self.proc)
+        # A failover does not wait for this check, which each poll repeats.
+        return idle or (await idle_units.silenced(volume, states, self.systemd) if old else "")
 
     async def _stop_outdated(
         self, old: Applied | None, new: ServedVolume, *, remounts: bool
@@ -372,7 +375,7 @@ class ServedVolumes:
 
     async def _stop_units(self, units: Sequence[str], volume: ServedVolume) -> None:
         users = [each for each in units if each in volume.serving.units]
-        await self.systemd.job("stop", (*units, *await sockets.of_units(users, self.systemd)))
+        await self.systemd.job("stop", (*units, *await triggers.stopped_with(users, self.systemd)))
 
     async def _unmount_or_resume(self, old: ServedVolume, new: ServedVolume) -> None:
         """Raises BusyError if another program uses the mount. The services then keep their former
@@ -543,6 +546,7 @@ class ServedVolumes:
             states = await self.systemd.states(volume.serving.units if may_clean_up else ())
             spared = {name for name, state in states.items() if state.cleaning_up}
             await self.systemd.kill([each for each in units if each not in spared])
+            await triggers.kill_jobs(volume.serving.units, self.systemd)
 
     async def stop(self, volume: ServedVolume) -> None:
         directory = self._directory(volume.volume)

@@ -12,6 +12,7 @@ from vastskyd.manager.commands.service_heads import ensure_failover
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.groups.members import main_of
 from vastskyd.manager.state.services import check_not_paused, service_report, service_state
+from vastskyd.manager.state.upgrade import check_upgraded, require_this_release
 from vastskyd.model.api.requests import ServeMount, SetPaused
 from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.records import Volume
@@ -22,6 +23,7 @@ from vastskyd.model.cluster.serving import (
     ServiceKind,
     ServiceState,
     Serving,
+    is_trigger,
     owner_name,
     unit_name,
 )
@@ -41,6 +43,9 @@ def serve_mount(context: PlanningContext, request: ServeMount) -> None:
         check_not_paused(volume)  # the change could stop units that nothing would start again
     if serving.path and not (volume.serving and volume.serving.path == serving.path):
         check_new_path(context, changed, serving.path)
+    if trigger := next(filter(is_trigger, serving.units), ""):
+        check_upgraded(context, f"the unit {trigger}")
+        require_this_release(context)
     context.records.update(changed, remount=_remount(context, volume, serving))
     message = f"volume {volume.name} is served at {serving.mount_point(volume.name)}"
     message += f" with {', '.join(serving.units)}" if serving.units else ""

@@ -14,7 +14,9 @@ from vastskyd.model.record import PointInTime, Record, SparseRecord
 
 UNITS_MAX: Final = 16
 # A subset of the names of systemd.unit(5), without escapes and without a leading hyphen.
-UNIT_PATTERN: Final = r"\A(?=.{1,255}\Z)[A-Za-z0-9][A-Za-z0-9:_.-]*(@[A-Za-z0-9:_.-]+)?\.service\Z"
+UNIT_PATTERN: Final = (
+    r"\A(?=.{1,255}\Z)[A-Za-z0-9][A-Za-z0-9:_.-]*(@[A-Za-z0-9:_.-]+)?\.(service|timer|path)\Z"
+)
 # The user names that systemd accepts in strict mode (USER_NAMES.md).
 _OWNER = re.compile(r"[A-Za-z_][A-Za-z0-9_-]{0,30}")
 
@@ -134,7 +136,7 @@ class Serving(SparseRecord):
     """The default gateway of a mounted volume's services. Empty: the head's in that network."""
     mount: Mount | None = None
     units: tuple[str, ...] = ()
-    """The systemd services that run while the volume is mounted."""
+    """The systemd units that run while the volume is mounted."""
     share: Share | None = None
     store: StorePart | None = None
     host_network: bool = False
@@ -224,13 +226,18 @@ def blank_check_s(size_bytes: int) -> float:
 
 
 def unit_name(text: str) -> str:
-    """Returns the text if it is the name of a systemd service, or raises InvalidError."""
+    """Returns the text if it is the name of a unit that can be served, or raises InvalidError."""
     if not re.match(UNIT_PATTERN, text):
         raise InvalidError(
-            f"{text[:80]!r} is not the name of a systemd service",
-            hint="write the full name, such as my-db.service or my-db@main.service",
+            f"{text[:80]!r} is not the name of a systemd service, timer or path unit",
+            hint="write the full name, such as my-db.service, my-db@main.service or dump.timer",
         )
     return text
+
+
+def is_trigger(unit: str) -> bool:
+    """Returns whether the unit runs no program itself, but starts a service from time to time."""
+    return unit.endswith((".timer", ".path"))
 
 
 def owner_name(text: str) -> str:

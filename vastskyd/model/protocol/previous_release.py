@@ -3,7 +3,7 @@
 Recording a release changes `RELEASE`, empties `NEW`, and deletes the other names with their uses.
 """
 
-from collections.abc import Callable, Container
+from collections.abc import Callable, Container, Iterable
 from typing import Final
 
 RELEASE: Final = "0.10.0"
@@ -62,6 +62,11 @@ def cannot_create_mount_point(has_marker: Callable[[str], bool]) -> bool:
     """Returns whether its steps have failed before the mount. They would fail forever, because
     they do not lift the immutable flag of /srv/vastsky."""
     return has_marker("problem") and not (has_marker("mounted") or has_marker("announced"))
+
+
+def cannot_bind(units: Iterable[str]) -> bool:
+    """Its steps bind only services to a mount."""
+    return not all(each.endswith(".service") for each in units)
 
 
 def needs_adapter(lacks_adapter: bool) -> bool:

@@ -133,4 +133,8 @@ guard_host() {
         write_drop_in "/etc/systemd/system/${each%%=*}.d/$CONDITION" "$(condition "${each#*=}")"
     done
     reload_units
+    # A condition does not affect a timer that runs already, and would start its job without the volume.
+    for each in $CONDITIONS; do
+        ! is_trigger "${each%%=*}" || is_mounted "${each#*=}" || systemctl stop "${each%%=*}" || true
+    done
 }

@@ -5,10 +5,16 @@ readonly OVERRIDES=/run/systemd/system.control
 
 # Makes the user's units depend on this volume and its followers, and start in the order of UNITS.
 bind_units() {
-    local path unit previous='' text changed=$SETTINGS/changed-units
+    local path unit previous='' changed=$SETTINGS/changed-units job
+    local -A jobs=() # the services of timers and path units, which depend on the volume too
+    for unit in $UNITS; do
+        is_trigger "$unit" || continue
+        job=$(systemctl show --value --property=Unit "$unit")
+        [[ $job != *.service || " $UNITS " == *" $job "* ]] || jobs[$unit]=$job
+    done
     for path in /run/systemd/system/*.d/"$DROP_IN"; do
         unit=${path#/run/systemd/system/}
-        [[ " $UNITS " != *" ${unit%.d/*} "* ]] || continue
+        [[ " $UNITS ${jobs[*]} " != *" ${unit%.d/*} "* ]] || continue
         [[ ! -f $OVERRIDES/${unit%/*}/$CONDITION ]] || remove_drop_in "$OVERRIDES/${unit%/*}/$CONDITION"
         remove_drop_in "$path"
     done
@@ -17,15 +23,23 @@ bind_units() {
         remove_drop_in "$path"
     done
     for unit in $UNITS; do
-        path=/run/systemd/system/$unit.d/$DROP_IN
-        text=$(drop_in "$unit" "$previous")
+        [[ -z ${jobs[$unit]:-} ]] || bind_unit "${jobs[$unit]}" "$previous" job
+        bind_unit "$unit" "$previous"
         previous=$unit
-        [[ -f $path ]] || stop_unbound "$unit"
-        write_drop_in "$path" "$text"
-        write_drop_in "$OVERRIDES/$unit.d/$CONDITION" "$(condition "$MOUNT")"
     done
     keep_units_loaded
     reload_units
+}
+
+is_trigger() { [[ $1 == *.timer || $1 == *.path ]]; }
+
+# bind_unit UNIT PREVIOUS-UNIT [job]
+bind_unit() {
+    local path=/run/systemd/system/$1.d/$DROP_IN text
+    text=$(drop_in "$@")
+    [[ -f $path ]] || stop_unbound "$1"
+    write_drop_in "$path" "$text"
+    write_drop_in "$OVERRIDES/$1.d/$CONDITION" "$(condition "$MOUNT")"
 }
 
 reload_units() {
@@ -67,8 +81,9 @@ stop_unbound() {
     esac
 }
 
-# drop_in UNIT PREVIOUS-UNIT. vastskyd adds the address before it starts the unit. `Before=` lets a
-# fenced head remove the address without waiting for the unit.
+# drop_in UNIT PREVIOUS-UNIT [job]. vastskyd adds the address before it starts the unit. `Before=` lets a
+# fenced head remove the address without waiting for the unit. With a job, it would make each restart
+# of the service wait until the job has finished.
 #
 # No setting may give the unit a mount namespace that it would otherwise lack, because that hides
 # its mounts from the host (exec_needs_mount_namespace in systemd's src/core/execute.c).
@@ -81,8 +96,12 @@ drop_in() {
         mounts+=("${follower#*=}")
     done
     shown=$'\n'$(systemctl show "--property=$asked" "$1")$'\n'
-    printf '%s\n' "[Unit]" "BindsTo=$needs" "After=$needs $2" "Before=vastsky-address@$ID.service" \
-        "AssertPathExists=!$SETTINGS/fenced"
+    printf '%s\n' "[Unit]" "BindsTo=$needs" "After=$needs $2"
+    [[ -n ${3:-} ]] || echo "Before=vastsky-address@$ID.service"
+    echo "AssertPathExists=!$SETTINGS/fenced"
+    # By default, a path unit precedes basic.target, which the mount follows.
+    [[ $1 != *.path ]] || echo DefaultDependencies=no
+    ! is_trigger "$1" || return 0
     want_sockets
     printf '%s\n' "[Service]" "Environment=VASTSKY_MOUNT=$MOUNT VASTSKY_ADDRESS=${ADDRESS%/*}"
     if has_setting 'ProtectSystem=strict|(Bind)?ReadOnlyPaths=[[:print:]]+'; then
@@ -97,7 +116,7 @@ drop_in() {
         has_setting 'Private(Mounts|Network)=yes' || echo PrivateMounts=no
     fi
     # Runs once per mount, not whenever vastskyd starts the units that are not active.
-    ! has_setting Type=oneshot || echo RemainAfterExit=yes
+    [[ -n ${3:-} ]] || ! has_setting Type=oneshot || echo RemainAfterExit=yes
 }
 
 # has_setting PATTERN: searches the caller's `shown`, which includes what DynamicUser= implies.

@@ -1,4 +1,5 @@
-"""Detects a service whose units are active although none of its programs runs.
+"""Detects a service whose units are active although none of its programs runs, and a
+scheduled job that can no longer run.
 
 A unit without a process is not enough: it may have started a container or a guest through a daemon.
 """
@@ -7,6 +8,7 @@ import re
 from collections.abc import Mapping
 from pathlib import Path
 
+from vastskyd.model.cluster.serving import is_trigger
 from vastskyd.ports.volume_target import ServedVolume
 from vastskyd.services import plan
 from vastskyd.services.tcp_table import has_listener
@@ -45,4 +47,18 @@ async def problem(
             f"nothing answers at {volume.serving.ip}, because no process of {', '.join(units)}"
             " runs; if a daemon such as Docker runs the service, use --host-network"
         )
+    return ""
+
+
+async def silenced(
+    volume: ServedVolume, states: Mapping[str, UnitState], systemd: Systemd | PolledUnits
+) -> str:
+    """A listed one-time task stays active, and systemd does not trigger an active unit."""
+    tasks = [each for each in volume.serving.managed_units if states[each].exited]
+    for name, settings in (await systemd.settings(tasks)).items():
+        if trigger := next(filter(is_trigger, settings.triggered_by()), ""):
+            return (
+                f"{trigger} can no longer start {name}, which runs only once per mount; use --unit"
+                f" with {trigger} instead of {name}"
+            )
     return ""

@@ -26,7 +26,7 @@ _OF_UNIT = (
 )
 _OF_SERVICE = ("Result", "MainPID", "NRestarts", "ControlGroup", "TasksCurrent", "Type")
 _PROPERTIES = ",".join((*_OF_UNIT, *_OF_SERVICE))
-_QUALIFIED = (*(("Unit", each) for each in _OF_UNIT), *(("Service", each) for each in _OF_SERVICE))
+_OF_TRIGGER = ("Result",)
 
 
 class UnitState(msgspec.Struct, frozen=True):
@@ -109,8 +109,9 @@ class Systemd:
 
     async def peek(self, units: Sequence[str]) -> dict[str, UnitState] | None:
         """Like `states`, but starts no process. Returns None if that fails, as it does for units
-        other than services. The state of a unit that is just changing can be inconsistent."""
-        if (found := await unit_properties.read(self._socket, units, _QUALIFIED)) is None:
+        that cannot be served. The state of a unit that is just changing can be inconsistent."""
+        wanted = {unit: _qualified(unit) for unit in units}
+        if (found := await unit_properties.read(self._socket, wanted)) is None:
             return None
         return {unit: unit_state(_as_shown(values)) for unit, values in found.items()}
 
@@ -128,6 +129,12 @@ class Systemd:
             unit: dict(line.partition("=")[::2] for line in block.splitlines())
             for unit, block in zip(units, blocks, strict=True)
         }
+
+
+def _qualified(unit: str) -> list[unit_properties.Property]:
+    interface = unit.rpartition(".")[2].title()
+    own = _OF_SERVICE if interface == "Service" else _OF_TRIGGER
+    return [*(("Unit", each) for each in _OF_UNIT), *((interface, each) for each in own)]
 
 
 def _as_shown(values: unit_properties.Values) -> dict[str, str]:

@@ -22,17 +22,15 @@ Values = Mapping[str, Any]
 """A unit's properties, with the types of org.freedesktop.systemd1(5)."""
 
 
-async def read(
-    socket: Path, units: Sequence[str], properties: tuple[Property, ...]
-) -> dict[str, Values] | None:
+async def read(socket: Path, wanted: Mapping[str, Sequence[Property]]) -> dict[str, Values] | None:
     """Returns each unit's values, or None if systemd does not give all of them in time. They are
     read one by one, so a unit can change in between."""
-    calls = [[_get(unit, *each, n) for n, each in enumerate(properties, 1)] for unit in units]
+    calls = [[_get(unit, *each, n) for n, each in enumerate(wanted[unit], 1)] for unit in wanted]
     if (replies := await _ask(socket, calls, _TIMEOUT_S)) is None:
         return None
     return {
-        unit: {name: value for (_, name), (_, value) in zip(properties, values, strict=True)}
-        for unit, values in zip(units, replies, strict=True)
+        unit: {name: value for (_, name), (_, value) in zip(wanted[unit], values, strict=True)}
+        for unit, values in zip(wanted, replies, strict=True)
     }
 
 

@@ -29,7 +29,8 @@ _CHECKS_OF_FILES: Final = (
 )  # fmt: skip
 _KEPT: Final = frozenset((
     "LoadState", "User", "Group", "SupplementaryGroups", "DynamicUser", "EnvironmentFiles",
-    "WorkingDirectory", "Conditions", "Asserts", *_OWN_FILES, *_SANDBOX_PATHS, *_CREATED_BELOW,
+    "WorkingDirectory", "Conditions", "Asserts", "Unit", "TriggeredBy",
+    *_OWN_FILES, *_SANDBOX_PATHS, *_CREATED_BELOW,
     *(f"{each}Symlink" for each in _CREATED_BELOW), *_STARTS, *_STOPS, *_RELATIONS,
 ))  # fmt: skip
 
@@ -64,6 +65,14 @@ class UnitSettings:
     @property
     def load_state(self) -> str:
         return self._text("LoadState")
+
+    @property
+    def job(self) -> str:
+        """The service that a timer or a path unit starts; empty for a service."""
+        return self._text("Unit")
+
+    def triggered_by(self) -> list[str]:
+        return self._entries("TriggeredBy")
 
     def _text(self, name: str) -> str:
         return str(self.values.get(name, ""))

@@ -302,7 +302,8 @@ class ServeMount(ChangeRequest):
     units: tuple[str, ...] = ()
     """A systemd service to run while the volume is mounted. Each head must list it in
     `serve.units`. It gets the variables `VASTSKY_MOUNT` and `VASTSKY_ADDRESS`, and with
-    `Type=oneshot` it runs once per mount. Replaces the current list. API: Empty keeps it."""
+    `Type=oneshot` it runs once per mount. It can also be a timer or a path unit, whose service then
+    runs only on the head. Replaces the current list. API: Empty keeps it."""
     no_units: bool = False
     """Remove all units, so that the volume is only mounted."""
     address: str = ""
