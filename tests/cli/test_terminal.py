@@ -244,6 +244,8 @@ def test_completion_offers_live_names() -> None:
     assert complete("volume", "attach", "data", "") == ["m1"], "heads only"
     assert complete("volume", "set", "data", "--standby", "") == ["m1", "any"]
     assert complete("node", "remove", "st") == ["store2"]
+    assert complete("volume", "move", "data", "") == complete("volume", "attach", "data", "")
+    assert complete("volume", "move", "--home", "other", "") == complete("volume", "show", "")
     assert complete("disk", "list", "--node", "") == ["m1", "store2"]
     assert complete("disk", "retire", "") == complete("disk", "show", "m") == ["m1:/dev/sdb"]
     assert complete("disk", "show", "d") == ["d1"], "ids only on request"

@@ -12,8 +12,10 @@ from tests.sim.fixtures.homes import home_note, leave_by_crash, leave_for_mainte
 from tests.sim.fixtures.hosts import declare_lost, shut_down
 from tests.sim.fixtures.moves import (
     FIRST,
+    NETWORK,
     SECOND,
     SOURCE,
+    STANDBY,
     break_services,
     ctl,
     must,
@@ -21,7 +23,9 @@ from tests.sim.fixtures.moves import (
     three_hosts,
     until_on,
 )
+from tests.sim.served import UNIT, kernel_of
 from tests.sim.shapes import simulated
+from vastskyd.model.cluster.jobs import JobKind
 
 
 async def reboot(cluster: SimCluster) -> None:
@@ -38,7 +42,7 @@ async def fail_service(cluster: SimCluster) -> None:
 @pytest.mark.parametrize(
     ("leave", "cause"),
     [
-        (leave_by_crash, f"{SOURCE} was unavailable"),
+        (leave_by_crash, f"{SOURCE} was unreachable"),
         (leave_for_maintenance, f"{SOURCE} was in maintenance"),
         (reboot, f"{SOURCE} was shutting down"),
         (fail_service, f"it did not run on {SOURCE}: "),
@@ -170,3 +174,59 @@ async def test_terminal_shows_homes_and_times(
     titles, row = (await must(cluster, "volume list --served")).splitlines()
     assert titles.split()[2:5] == ["HEAD", "HOME", "MOVED"]
     assert re.search(rf"{FIRST} +{SOURCE} +\d\d-\d\d \d\d:\d\d ", row)
+
+
+@simulated(three_hosts)
+async def test_services_return_one_at_a_time_unless_their_home_is_unable(
+    cluster: SimCluster,
+) -> None:
+    await start_group(cluster)
+    for name, home, number in (("a", SOURCE, 21), ("b", SECOND, 22)):
+        served = f"--address 192.0.2.{number}/24 --head {home} --standby {FIRST}"
+        await must(cluster, f"share create {name} 64M --nfs {NETWORK} {served}")
+    assert "no service has to" in await must(cluster, "volume move --home")
+    await leave_for_maintenance(cluster)
+    await asyncio.sleep(20)
+    await must(cluster, f"node maintain {SECOND}")
+    planned = await must(cluster, "volume move --home wal --dry-run")
+    assert f"would move volume v from {FIRST} to {SOURCE}" in planned
+    assert await place(cluster) == (FIRST, SOURCE)
+    result = await ctl(cluster, "volume move --home")
+    assert result.code == 4
+    assert f"volume b stays on {FIRST}: {SECOND} is in maintenance" in result.output
+    assert f"volumes v, raw, wal attached on {SOURCE}" in result.output
+    assert await place(cluster) == await place(cluster, "a") == (SOURCE, SOURCE)
+    jobs = [each for each in cluster.state().jobs.values() if each.kind is JobKind.ATTACH]
+    first, second = (max(e.ended_s for e in jobs if e.about == name) for name in "av")
+    assert first <= max(e.started_s for e in jobs if e.about == "v") < second
+    await must(cluster, f"node resume {SECOND}")
+    await must(cluster, "volume move --home b a")
+    assert not await home_note(cluster)
+
+
+@simulated(three_hosts)
+async def test_service_does_not_return_to_a_home_that_is_not_ready(cluster: SimCluster) -> None:
+    await start(cluster, "service")
+    await leave_for_maintenance(cluster)
+    kernel_of(cluster, SOURCE).not_installed.add(UNIT)
+    await asyncio.sleep(120)
+    result = await ctl(cluster, "volume move --home v")
+    assert (result.code, f"{SOURCE} lacks the unit {UNIT}" in result.output) == (4, True)
+
+
+@simulated(three_hosts)
+async def test_service_is_not_taken_from_a_mount_that_it_may_need(cluster: SimCluster) -> None:
+    await start(cluster, "service")
+    await must(cluster, f"volume create log 8M {STANDBY} --attach {SOURCE}")
+    await must(cluster, "volume serve log --mount --mkfs")
+    await leave_for_maintenance(cluster)
+    result = await ctl(cluster, "volume move --home")
+    assert (result.code, "may have to stay with log" in result.output) == (4, True)
+    assert await place(cluster) == await place(cluster, "log") == (FIRST, SOURCE)
+
+
+@simulated(three_hosts)
+async def test_mistaken_arguments_of_a_move_are_refused(cluster: SimCluster) -> None:
+    await start(cluster, "plain")
+    codes = {"": 2, "v": 2, "v n1 n2": 2, "--home --no-wait": 2, "--home w": 3, "--home v": 4}
+    assert {each: (await ctl(cluster, f"volume move {each}")).code for each in codes} == codes

@@ -93,6 +93,7 @@ volume.commands = LazyCommands(
     {
         "take": "volume.local_attach:take",
         "leave": "volume.local_attach:leave",
+        "move": "volume.move:move",
         "serve": "volume.serve:serve",
         "grow": "volume.grow:grow",
         "salvage": "volume.salvage:salvage",
@@ -401,31 +402,6 @@ def _confirm_fencing(client: Client, request: requests.FailoverVolume) -> None:
         return
     check_request(client, request)
     confirm(f"{view.head} is online; programs that use {name} there will get I/O errors. Continue?")
-
-
-@volume.command()
-@name_argument
-@click.argument("head", callback=not_empty, shell_complete=head_names)
-@job_options
-def move(name: str, head: str, options: RequestOptions) -> None:
-    """Move a service, a share, or a shared or idle volume to HEAD.
-
-    Services stop cleanly, and the command waits until they run on HEAD. If they do not start, it
-    fails, and the volume returns. The users of a shared volume keep their devices; their I/O waits
-    during the move. Any other volume must not be in use. No data is copied.
-
-    \b
-    Example:
-      vastskyctl volume move vm17 head2
-
-    With --json: Job.
-    \f
-    A shared volume moves only while no write waits for a leg or for space. If the manager is lost
-    during the move, I/O waits until a manager runs again.
-    """
-    request = requests.MoveVolume(volume=name, head=NodeId(head))
-    with connect() as client:
-        start_job(client, request, options)
 
 
 @volume.command()

@@ -110,5 +110,6 @@ def home_notes(context: PlanningContext) -> Iterator[str]:
     if names:
         yield (
             f"services away from their home: {list_names(sorted(names))};"
-            " `vastskyctl volume list --served` says why"
+            " `vastskyctl volume list --served` says why, and `vastskyctl volume move --home`"
+            " returns them"
         )
