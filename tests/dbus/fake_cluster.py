@@ -468,6 +468,7 @@ class FakeCluster:
             requests.SetVolumeCache: requests.Done,
             requests.SetShared: requests.Done,
             requests.SetProtected: requests.Done,
+            requests.SetFailback: requests.Done,
             requests.SetFollow: requests.Done,
             requests.CreatePolicy: requests.Done,
             requests.DeletePolicy: requests.Done,

@@ -85,7 +85,7 @@ async def test_introspection_lists_properties_and_methods(
         ".Promote",
         ".RemoveShareUser", ".Rename", ".Replace", ".Rollback", ".Salvage",
         ".Scrub", ".Serve", ".ServeMount", ".SetBackupSchedule", ".SetCache", ".SetClass",
-        ".SetCopies", ".SetFollow", ".SetForGuest", ".SetLabels",
+        ".SetCopies", ".SetFailback", ".SetFollow", ".SetForGuest", ".SetLabels",
         ".SetLayout", ".SetLocalCopy", ".SetPaused", ".SetProtected", ".SetShare",
         ".SetSharePassword",
         ".SetShared", ".SetSnapshotSchedule", ".SetStandby",

@@ -158,6 +158,7 @@ ASKED: list[tuple[str, str, str, list[Any], str, dict[str, str]]] = [
     (ObjectRef(Kind.ATTACHMENT, "v1").path, "Detach", "a{sv}", [{}], "attach-volume", DATA),
     (VOLUME, "Failover", "a{sv}", [{}], "failover-volume", DATA),
     (VOLUME, "Move", "sa{sv}", ["m1", {}], "attach-volume", DATA),
+    (VOLUME, "SetFailback", "ba{sv}", [True, {}], "change-volume", DATA),
     (VOLUME, "SetProtected", "ba{sv}", [False, {}], "change-volume", DATA),
     (VOLUME, "SetFollow", "sa{sv}", ["", {}], "change-volume", DATA),
     (VOLUME, "SetShared", "ba{sv}", [True, {}], "change-volume", DATA),

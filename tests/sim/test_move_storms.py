@@ -21,6 +21,7 @@ from tests.sim.fixtures.moves import HEADS, NETWORK, SOURCE, STANDBY, three_host
 from tests.sim.served import kernel_of, steps_on
 from tests.sim.shapes import simulate
 from tests.tiers import long_except
+from vastskyd.manager.rules.attachment import failback
 from vastskyd.model.api import requests
 from vastskyd.model.errors import VastskyError
 from vastskyd.model.ids import VolumeId
@@ -115,13 +116,18 @@ async def keep_writing(cluster: SimCluster, database: VolumeId) -> None:
 
 
 @pytest.mark.parametrize("seed", long_except(range(1, 25), 1))
-def test_database_returns_with_its_writes(seed: int) -> None:
+def test_database_returns_with_its_writes(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    """With odd seeds it also fails back, soon enough to meet the other events."""
+    monkeypatch.setattr(failback, "WAITS_S", (2.0, 5.0, 10.0))
+
     async def scenario(cluster: SimCluster) -> None:
         await start_group(cluster, f"--standby {SOURCE} {STANDBY}")
+        await cluster.ask(requests.SetFailback(volume="v", failback=bool(seed % 2)))
         for host in HEADS:
             kernel_of(cluster, host).service_stop_s = seed % 3 * 4
         writer = cluster.spawn(keep_writing(cluster, cluster.state_of("v").id))
         await Storm(cluster, seed).run()
+        await cluster.ask(requests.SetFailback(volume="v", failback=False))
         await asyncio.sleep(60)
         if not cluster.owner("v"):  # a detach has outlasted the attach that followed it
             assert not any(map(cluster.owner, MEMBERS))

@@ -301,6 +301,10 @@ VOLUME = Interface(
             raises=(ConflictError, NotFoundError),
         ),
         Method(
+            "SetFailback", requests.SetFailback, Action.CHANGE_VOLUME,
+            raises=(ConflictError, NotFoundError),
+        ),
+        Method(
             "SetFollow", requests.SetFollow, Action.CHANGE_VOLUME,
             raises=(ConflictError, NotFoundError),
         ),
@@ -476,6 +480,8 @@ VOLUME = Interface(
         Property("HomeObstacle", "home_obstacle"),
         Property("Moved", "moved"),
         Property("MoveCause", "move_cause"),
+        Property("Failback", "failback"),
+        Property("FailbackNote", "failback_note"),
         Property("Follows", "follows"),
         Property("Followers", "followers"),
     ),

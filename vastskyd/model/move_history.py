@@ -82,6 +82,8 @@ class MoveHistory(SparseRecord):
     """While the volume leaves its head: the cause of that move."""
     chosen: NodeId | None = None
     """The target of an administrator's move. It becomes the home once the volume runs there."""
+    failbacks: int = 0
+    """The automatic returns to the home since the last one that has lasted."""
 
     @property
     def has_failures(self) -> bool:

@@ -103,5 +103,6 @@ VOLUME_FIELDS: Final = {
     "missing_followers": VolumeField(Kept.ALWAYS),
     "given_up": VolumeField(Kept.ALWAYS, stored=True),
     "restored_s": VolumeField(Kept.COMPACTED),
+    "failback": VolumeField(Kept.ALWAYS, stored=True, shown=True),
     "foreign_epoch": VolumeField(Kept.NEVER),
 }

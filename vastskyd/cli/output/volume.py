@@ -106,6 +106,7 @@ def show_volume(view: views.VolumeView) -> None:
         ("Tolerance", may_fail(view.tolerated_failures)),
         ("Head", f"{view.head} ({state_cell(view)})" if view.attachment else view.head),
         ("Home", _home(view)),
+        ("Failback", "; ".join(filter(None, ("yes" * view.failback, view.failback_note)))),
         ("Last move", view.move_cause and f"{format_time(view.moved_s)}: {view.move_cause}"),
         ("Used on", _users(view)),
         ("Standby", ", ".join(view.standby)),

@@ -100,6 +100,7 @@ def _of_volume(volume: Volume) -> Settings:
         "protected": volume.protected,
         "follows": volume.follows,
         "standby heads": volume.standby,
+        "failback": volume.failback,
         "labels": tuple(each for each in volume.labels if each != INCOMPLETE_IMPORT),
         "snapshots": schedule and f"{_every(schedule.every_s)}, keeping {schedule.keep}",
         "standby updates": origin and _every(origin.every_s),

@@ -12,6 +12,7 @@ from vastskyd.manager.commands.placement import check_local_copy, check_volume_c
 from vastskyd.manager.commands.service_checks import check_service_head
 from vastskyd.manager.commands.transports import check_initiators, check_volume_transport
 from vastskyd.manager.commands.uses import check_not_shared_and_served
+from vastskyd.manager.rules.attachment.homes import has_home
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.groups.members import followers_of
 from vastskyd.manager.state.space.sector_sizes import differing_disks, sector_bytes
@@ -104,6 +105,14 @@ def set_protected(context: PlanningContext, request: requests.SetProtected) -> N
         _restrict_mkfs(context, context.records.volume(request.volume))
     what = " is protected" if request.protected else " is no longer protected"
     _set(context, request.volume, "protection-set", what, protected=request.protected)
+
+
+def set_failback(context: PlanningContext, request: requests.SetFailback) -> None:
+    volume = context.records.volume(request.volume)
+    if request.failback and not has_home(context, volume):
+        context.warnings.append(f"volume {volume.name} fails back only once it is served")
+    what = f": failback is {'on' if request.failback else 'off'}"
+    _set(context, volume.id, "failback-set", what, failback=request.failback)
 
 
 def _restrict_mkfs(context: PlanningContext, volume: Volume) -> None:
@@ -222,6 +231,7 @@ SETTERS: Final[Mapping[type[Record], Callable[[PlanningContext, Any], None]]] = 
     requests.SetShared: set_shared,
     requests.SetProtected: set_protected,
     requests.SetStandby: set_standby,
+    requests.SetFailback: set_failback,
     requests.RenameVolume: rename_volume,
     requests.SetLabels: set_labels,
     requests.SetForGuest: set_for_guest,

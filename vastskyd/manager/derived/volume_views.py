@@ -9,6 +9,7 @@ from vastskyd.manager.derived.health import Health, healths
 from vastskyd.manager.derived.placement_views import local_copy_note
 from vastskyd.manager.derived.uses import user_views
 from vastskyd.manager.derived.volume_errors import assess, faulty_volumes
+from vastskyd.manager.rules.attachment.failback import failback_note
 from vastskyd.manager.rules.attachment.homes import home_of, return_obstacle
 from vastskyd.manager.rules.legs.copy_changes import change_note
 from vastskyd.manager.state.absences import awaits_start
@@ -330,6 +331,7 @@ def _volume_view(context: PlanningContext, volume: Volume, *, brief: bool) -> Vo
         clone_obstacle=pending_obstacle(context, volume),
         home=home_of(context, volume) or "",
         home_obstacle=return_obstacle(context, volume),
+        failback_note=failback_note(context, volume),
         moved_s=move.time_s if move else 0.0,
         move_cause=move.cause if move else "",
     )

@@ -10,6 +10,7 @@ from itertools import chain
 from vastskyd.manager.rules.attachment.caches import follow_caches, restart_after_cache_loss
 from vastskyd.manager.rules.attachment.dead_heads import REQUEST_WAIT_S, fence_blocking_heads
 from vastskyd.manager.rules.attachment.detached_repair import repair_detached
+from vastskyd.manager.rules.attachment.failback import fail_back
 from vastskyd.manager.rules.attachment.followers import follow_main_volumes
 from vastskyd.manager.rules.attachment.hand_over import begin_hand_overs
 from vastskyd.manager.rules.attachment.move_state import FALSE_ALARMS_MAX, extended_delay_s
@@ -208,6 +209,7 @@ _RULES: _Table = {
         accept_older_legs,
         follow_attachments,
         follow_moves,
+        fail_back,
         follow_main_volumes,
         follow_uses,
         begin_hand_overs,

@@ -491,6 +491,8 @@ class Volume(SparseRecord):
     """The identities of missing followers that must not rejoin when they return."""
     restored_s: PointInTime = 0.0
     """The time of the backup that it was restored from, until an object store adopts it."""
+    failback: bool = False
+    """Its service returns to its home automatically (manager/rules/attachment/failback.py)."""
     foreign_epoch: int = 0
     """An epoch above `epoch` that a manager of another history has issued. Its head may still
     have devices with that epoch, and would take them for those of a new attachment."""

@@ -37,6 +37,7 @@ from vastskyd.model.cluster.records import COPIES_MAX, CacheMode, Layout, Transp
 @option("--standby", field=requests.SetStandby.heads, multiple=True, metavar="HEAD",
         shell_complete=standby_names)  # fmt: skip
 @option("--no-standby", is_flag=True, help="Remove all standby heads, disabling failover.")
+@option("--failback/--no-failback", field=requests.SetFailback.failback, default=None)
 @option("--follow", field=requests.SetFollow.main, metavar="VOLUME", callback=not_empty,
         shell_complete=volume_names)  # fmt: skip
 @option("--no-follow", is_flag=True, help="Make the volume independent of its main volume. A main"
@@ -80,6 +81,7 @@ def set_(
       vastskyctl volume set data --local-copy
       vastskyctl volume set data --standby head1 --standby head2
       vastskyctl volume set data --no-standby
+      vastskyctl volume set db --failback
       vastskyctl volume set wal --follow db
       vastskyctl volume set data --transport iscsi
       vastskyctl volume set data --cache write-back
@@ -98,6 +100,11 @@ def set_(
 
     A transport change switches one leg at a time, and I/O to that leg pauses for a few seconds.
     On an attached volume, it waits while the only manager is in maintenance.
+
+    With --failback, services return one at a time, as with `volume move --home`. If a return fails,
+    or the service leaves its home again within a day for another reason than `node maintain`, the
+    next one waits for 30 minutes, and the third for 2 hours. After that, the service stays until an
+    administrator moves it. `volume show` says what a failback waits for.
 
     A follower has the head and the standby heads of its main volume, and keeps them after
     --no-follow. It can be mounted and have a floating address, but only the main volume has units.
@@ -136,8 +143,8 @@ def _request(name: str, reshaped: bool, scheduled: bool, **given: Any) -> reques
         raise click.UsageError(
             "specify at least one of --copies N, --layout, --legs N, --transport, --cache,"
             " --label, --remove-label, --for-guest, --no-for-guest, --class CLASS, --local-copy,"
-            " --shared, --protect, --snapshot-every TIME, --follow VOLUME, --no-follow, and either"
-            " --standby HEAD or --no-standby"
+            " --shared, --protect, --snapshot-every TIME, --follow VOLUME, --no-follow,"
+            " --failback, and either --standby HEAD or --no-standby"
         )
     return request
 

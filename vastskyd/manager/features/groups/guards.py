@@ -73,6 +73,8 @@ def _main_request(request: r.ChangeRequest, volume: Volume, main: Volume) -> str
     match request:
         case r.SetStandby() if request.heads != main.standby:
             return f"set the standby heads of {main.name}"
+        case r.SetFailback(failback=True):
+            return f"set the failback of {main.name}"
         case r.FailoverVolume() if head:
             return f"fail over {main.name}"
         case r.MoveVolume() if is_bound:

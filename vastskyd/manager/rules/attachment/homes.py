@@ -17,9 +17,14 @@ from vastskyd.manager.state.groups.heads import head_of, leader_of, with_followe
 from vastskyd.manager.state.groups.members import main_of
 from vastskyd.manager.state.services import is_stopped
 from vastskyd.manager.state.space.shortage import list_names
+from vastskyd.model.cluster.maintenance import is_maintained
 from vastskyd.model.cluster.records import Attachment, Volume
 from vastskyd.model.ids import ANY_HEAD, NodeId
 from vastskyd.model.move_history import Home, LastMove, MoveHistory
+from vastskyd.model.times import has_passed
+
+# A return has lasted if the service has stayed this long.
+PROVEN_S = 86_400.0
 
 
 def _left_home(volume: Volume, history: MoveHistory) -> Home | None:
@@ -54,7 +59,19 @@ def history_after_move(
     home = _left_home(volume, history) or Home(head=old.head, was_listed=old.head in volume.standby)
     is_away = home.head != head and has_home(context, volume)
     chosen = history.chosen if history.chosen == head else None
-    return replace(history, last_move=move, home=home if is_away else None, chosen=chosen)
+    failbacks = 0 if _has_proven_home(context, old) else history.failbacks
+    return replace(
+        history, last_move=move, home=home if is_away else None, chosen=chosen, failbacks=failbacks
+    )
+
+
+def _has_proven_home(context: PlanningContext, old: Attachment) -> bool:
+    """Returns whether a volume leaves its home after a long stay, or for a planned maintenance."""
+    history, node = old.history, context.records.nodes.get(old.head)
+    if history.home or history.last_move is None or history.fault:
+        return False
+    is_planned = node is not None and is_maintained(node.maintenance)
+    return is_planned or has_passed(PROVEN_S, history.last_move.time_s, context.wall_s)
 
 
 def history_after_arrival(on: Attachment) -> MoveHistory:
@@ -64,7 +81,7 @@ def history_after_arrival(on: Attachment) -> MoveHistory:
 
 def with_new_home(history: MoveHistory) -> MoveHistory:
     """Returns the history of a volume whose present head becomes its home."""
-    return replace(history, home=None, chosen=None)
+    return replace(history, home=None, chosen=None, failbacks=0)
 
 
 def replace_home(context: PlanningContext, old: NodeId, new: NodeId | None) -> None:
@@ -82,6 +99,8 @@ def return_obstacle(context: PlanningContext, volume: Volume) -> str:
     home = home_of(context, volume)
     if home is None or home == head_of(volume):
         return ""
+    if volume.serving and volume.serving.paused:
+        return "it is paused"
     node, status = context.records.nodes.get(home), context.node_status[home]
     if node is None or not (status.online and status.fresh):
         return f"{home} is offline"

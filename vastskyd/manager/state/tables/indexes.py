@@ -58,6 +58,7 @@ _SETS: Final[dict[type, dict[str, Callable[[Any], object]]]] = {
         "missing_followers": attrgetter("missing_followers"),
         "needs_sources": attrgetter("needs_sources"),
         "served": attrgetter("serving"),
+        "failback": attrgetter("failback"),
         "away": lambda v: v.attachment and v.attachment.history.home,
     },
 }
@@ -111,8 +112,8 @@ class Indexes:
     `store_parts` holds the volumes of each object store, and `auto_legs` those with that setting.
     `outside_class` holds the volumes with legs on disks of another class, and `crowded` those with
     `crowded_racks`, by that number, class and sector size.
-    `lost_standby`, `missing_followers` and `needs_sources` hold the volumes with that attribute,
-    `served` those with services, and `away` those that have left their home.
+    `lost_standby`, `missing_followers`, `needs_sources` and `failback` hold the volumes with that
+    attribute, `served` those with services, and `away` those that have left their home.
     `tagged` holds the volumes by label, label key, identity, and `@NAME` of each manual snapshot.
     `single` counts the volumes with one copy, and `deletions` the deleted extents. `shapes` counts
     the volumes by layout and number of legs, and `volume_bytes` adds up their sizes.
@@ -130,6 +131,7 @@ class Indexes:
     needs_sources: frozenset[VolumeId]
     served: frozenset[VolumeId]
     away: frozenset[VolumeId]
+    failback: frozenset[VolumeId]
     crowded: dict[tuple[int, str, int], frozenset[VolumeId]]
     disks_of: dict[NodeId, frozenset[DiskId]]
     attached_on: dict[NodeId, frozenset[VolumeId]]

@@ -273,6 +273,15 @@ class SetProtected(ChangeRequest):
     """Refuse to delete, roll back, replace or overwrite the volume."""
 
 
+class SetFailback(ChangeRequest):
+    """Sets whether a service returns to its home automatically."""
+
+    volume: str
+    failback: bool
+    """Move the service back to its home once that has been ready, and all legs in sync, for ten
+    minutes."""
+
+
 class ServeVolume(ChangeRequest):
     """Exports a volume over iSCSI to machines outside the cluster, or changes its export. The CHAP
     credentials never change."""
@@ -427,6 +436,8 @@ class SetVolume(JobRequest):
     """Whether the volume is protected against deletion."""
     follow: str | None = None
     """The main volume; empty for none."""
+    failback: bool | None = None
+    """Whether the volume's service returns to its home automatically."""
 
     def named_volumes(self) -> tuple[str, ...]:
         return (self.volume, self.follow) if self.follow else (self.volume,)
@@ -455,6 +466,7 @@ class SetVolume(JobRequest):
             and SetSnapshotSchedule(volume=v, every_s=every_s, keep=keep),
             "standby": self.standby is not None and SetStandby(volume=v, heads=self.standby),
             "follow": self.follow and SetFollow(volume=v, main=self.follow),
+            "failback": self.failback is not None and SetFailback(volume=v, failback=self.failback),
             "protected": self.protected is not None
             and SetProtected(volume=v, protected=self.protected),
         }  # fmt: skip

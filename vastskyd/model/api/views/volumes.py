@@ -340,6 +340,10 @@ class VolumeView(Record):
     """When the volume last changed its head; 0 if it has not since it was attached."""
     move_cause: str = ""
     """The cause of that move, such as `host1 was unreachable`."""
+    failback: bool = False
+    """Whether the service returns to its home automatically."""
+    failback_note: str = ""
+    """What the failback of a service that is away waits for; otherwise empty."""
 
     def is_away(self) -> bool:
         return self.home not in ("", self.head)
