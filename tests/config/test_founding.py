@@ -212,7 +212,7 @@ def test_join_after_a_mistaken_init_explains_how_to_leave(config: Config) -> Non
         told = bootstrap.already_member_error(config, alone, nodes)
         assert "remove the other nodes first" in told.hint
     member = msgspec.structs.replace(alone, manager=NodeId("other"))
-    assert "`vastskyctl node remove n1`" in bootstrap.already_member_error(config, member, 0).hint
+    assert "`vastskyctl node replace n1`" in bootstrap.already_member_error(config, member, 0).hint
 
 
 def test_archived_databases_do_not_block_init(config: Config) -> None:

@@ -350,7 +350,7 @@ def already_member_error(config: Config, identity: Identity, nodes: int) -> Conf
     if identity.manager != identity.node:
         return ConflictError(
             message,
-            hint=f"to leave, run `vastskyctl node remove {identity.node}` on another host, then"
+            hint=f"to leave, run `vastskyctl node replace {identity.node}` on another host, then"
             f" {leave} here",
         )
     if not nodes and (state / RESTORED).exists():

@@ -154,9 +154,11 @@ def remove(names: tuple[str, ...], options: RequestOptions) -> None:
     disks, and its volumes can be attached elsewhere. A node that holds the only copy of a volume is
     refused.
 
+    Prefer `node replace`, which first moves the node's data and duties to other nodes. This command
+    is for a node that is empty, or lost while no other node can take its place.
+
     \b
-    Examples:
-      vastskyctl disk retire store3:/dev/sdb   (first, if the node is online)
+    Example:
       vastskyctl node remove store3
 
     With --json: Done.

@@ -162,7 +162,6 @@ def set_(
     \b
     Examples:
       vastskyctl cluster set --failure-domain host
-      vastskyctl cluster set --allow-unencrypted-transports --transport iscsi
       vastskyctl cluster set --default-cache write-back
       vastskyctl cluster set --manager head1 --manager head2 --manager store1
       vastskyctl cluster set --standby-manager host2

@@ -117,9 +117,10 @@ def set_(
     no_standby: bool,
     options: RequestOptions,
 ) -> None:
-    """Change a share's networks, protocols, address or standby heads.
+    """Change a share's networks, protocols or address.
 
     Settings that you omit stay unchanged. The command waits until the head has applied the change.
+    For standby heads, prefer `volume set --standby`, which works for every service.
 
     \b
     Examples:

@@ -39,7 +39,7 @@ def take(name: str, within_s: float) -> None:
     """Ensure that a volume is attached to this host, and wait for its device.
 
     Refused if the volume is attached to another host, even an unreachable one.
-    vastsky-attach@NAME.service runs this command at boot.
+    vastsky-attach@NAME.service runs this command at boot. Elsewhere, use `volume attach`.
 
     \b
     Example:
@@ -61,7 +61,8 @@ def leave(name: str, within_s: float) -> None:
     """Ensure that a volume is not attached to this host.
 
     Refused while the volume is in use. vastsky-attach@NAME.service runs this command when it stops.
-    A follower is detached with its group, unless the main volume is served.
+    A follower is detached with its group, unless the main volume is served. Outside of units, use
+    `volume detach`.
 
     \b
     Example:

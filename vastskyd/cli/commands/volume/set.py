@@ -83,7 +83,6 @@ def set_(
       vastskyctl volume set data --no-standby
       vastskyctl volume set db --failback
       vastskyctl volume set wal --follow db
-      vastskyctl volume set data --transport iscsi
       vastskyctl volume set data --cache write-back
       vastskyctl volume set data --label owner=web --remove-label new
       vastskyctl volume set vm17 --shared

@@ -38,7 +38,7 @@ def _names(ctx: click.Context, param: click.Parameter, value: tuple[str, ...]) -
                 metavar="VOLUME [SNAPSHOT] | VOLUME@SNAPSHOT...")  # fmt: skip
 @job_options
 def snapshot(names: tuple[str, ...], options: RequestOptions) -> None:
-    """Create a snapshot, like `snapshot create`.
+    """Create a snapshot; prefer `snapshot create`.
 
     Unlike there, two plain words are a volume and a snapshot name, not two volumes.
 
@@ -60,7 +60,7 @@ rollback = click.Command(
     "rollback",
     callback=commands.rollback.callback,
     params=commands.rollback.params,
-    help="""Roll a volume back to a snapshot, like `snapshot rollback`.
+    help="""Roll a volume back to a snapshot; prefer `snapshot rollback`.
 
     \b
     Example:
