@@ -124,6 +124,16 @@ async def test_a_detached_volume_has_the_snapshot_at_its_next_attachment(
 
 
 @simulated(lambda: SimCluster(56))
+async def test_first_snapshot_of_a_single_copy_needs_no_further_host(cluster: SimCluster) -> None:
+    await cluster.create(size_bytes=8 * MIB, copies=1)
+    await cluster.attach(head=HEAD)
+    await cluster.do(take())
+    legs = [leg for each in (await cluster.volume("v")).segments for leg in each.legs]
+    assert len(legs) > 1
+    assert len({leg.node for leg in legs}) == 1
+
+
+@simulated(lambda: SimCluster(56))
 async def test_attach_does_not_wait_for_a_snapshots_space(cluster: SimCluster) -> None:
     """The snapshot is made later, and nobody was told an earlier time."""
     await cluster.create()

@@ -9,6 +9,7 @@ narrower or mirrored segments, which are converted later (rules/legs/layout_chan
 """
 
 from collections.abc import Iterator
+from itertools import product
 
 import msgspec
 
@@ -249,11 +250,21 @@ def _find(
     segments_left = segments_max(volume) - len(volume.segments)
     for copies, layout in substitutes(volume.layout, volume.copies, copies_min):
         policy = placement_policy(context, copies, layout, near=volume.home)
-        for space in sizes:
-            placed = find_places(space.total_bytes, spaces, policy)
+        for disks, space in product(_choices(context, volume, spaces, copies), sizes):
+            placed = find_places(space.total_bytes, disks, policy)
             if placed and len(placed) <= segments_left:
                 return Extension(space, copies, layout, placed)
     return None
+
+
+def _choices(
+    context: PlanningContext, volume: Volume, spaces: list[FreeSpace], copies: int
+) -> list[list[FreeSpace]]:
+    """A single copy prefers the volume's hosts: on another, one more failure would stop it."""
+    if copies > 1:
+        return [spaces]
+    hosts = {context.node_of(leg.extent) for each in volume.segments for leg in each.legs}
+    return [[each for each in spaces if each.location.node in hosts], spaces]
 
 
 def _fewest_legs(context: PlanningContext, volume: Volume) -> int:
