@@ -23,9 +23,9 @@ FILLED_IN = {"0123456789abcdef": "j1", "attachments/ID": "attachments/v1", "TOKE
 
 
 def examples() -> list[str]:
-    """Returns the commands of the manual page and of docs/reference/dbus.md."""
+    """Returns the commands of the manual page and of docs/guide/automation.md."""
     (block,) = re.findall(
-        r"^```\n(busctl.*?)```", (DOCS / "reference/dbus.md").read_text(), re.M | re.S
+        r"^```\n(busctl.*?)```", (DOCS / "guide/automation.md").read_text(), re.M | re.S
     )
     text = re.sub(r"\s*\\\n\s*", " ", f"{EXAMPLES}\n{block}")
     found = re.findall(r"^(?: +[$#] )?((?:busctl|gdbus) .*)$", text, re.M)

@@ -1,4 +1,4 @@
-"""The Python program in docs/reference/dbus.md works as printed."""
+"""The Python program in docs/guide/automation.md works as printed."""
 
 import re
 import subprocess
@@ -8,7 +8,7 @@ from pathlib import Path
 from tests.requirements import require_program
 from vastskyd.simulator.live.session import open_session
 
-PAGE = (Path(__file__).resolve().parents[2] / "docs/reference/dbus.md").read_text()
+PAGE = (Path(__file__).resolve().parents[2] / "docs/guide/automation.md").read_text()
 
 
 def test_example_prints_what_the_page_shows_and_reports_a_refusal(tmp_path: Path) -> None:
