@@ -148,17 +148,9 @@ def test_index_lists_every_page_once() -> None:
     assert sorted(listed) == [page for page in PAGES if page.parent != TOP]
 
 
-@pytest.mark.parametrize(
-    ("name", "heading", "parts"),
-    [
-        ("known-issues", "###", "Symptom( Conditions)? Remedy"),
-        ("upstream-faults", "##", "Symptom Versions Remedy"),
-    ],
-    ids=["known-issues", "upstream-faults"],
-)
-def test_each_known_issue_has_a_symptom_and_a_remedy(name: str, heading: str, parts: str) -> None:
-    page = (TOP / f"docs/reference/{name}.md").read_text()
-    issues = re.split(rf"^{heading} ", page, flags=re.M)[1:]
+def test_each_known_issue_has_a_symptom_and_a_remedy() -> None:
+    issues = (TOP / "docs/reference/known-issues.md").read_text().split("\n### ")[1:]
+    parts = "Symptom( Conditions| Versions)? Remedy"
     assert issues
     for issue in issues:
         assert re.fullmatch(parts, " ".join(re.findall(r"^- \*\*(\w+):", issue, re.M))), issue

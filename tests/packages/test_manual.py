@@ -34,7 +34,7 @@ QUESTIONS = {
     ),
     "send email alerts": "guide/monitoring.html#notifications",
     "a host won't join": "guide/installation.html#if-a-host-cannot-join",
-    "faults of other software": "reference/upstream-faults.html#faults-of-other-software",
+    "faults of other software": "reference/known-issues.html#faults-of-other-software",
 }
 ANSWERS_PAGE = """<script src="{site}/sections.js"></script>
 <script src="{site}/ranking.js"></script>

@@ -20,7 +20,7 @@ SLOTS = 2048
 RECOMMENDED = "hard,nostrictsync"
 IMMEDIATE_CLOSE = f"{RECOMMENDED},closetimeo=0"
 # Linux closes a file a second after the program does. If the head fails in between, Linux 7.3 with
-# one CPU hangs (docs/reference/upstream-faults.md).
+# one CPU hangs (docs/reference/known-issues.md).
 SMB_OPTIONS = RECOMMENDED if DEFAULT_KERNEL == STABLE else IMMEDIATE_CLOSE
 
 

@@ -15,7 +15,7 @@ CONFIG = "/sys/kernel/config/target"
 UNMAP = f"{CONFIG}/core/fileio_*/volume-*/attrib/emulate_tpu"
 ACLS = f"{CONFIG}/iscsi/*volume*/tpgt_1/acls"
 OTHER = "iqn.1991-05.com.example:other"
-# For heads whose Block Limits page is too short; see docs/reference/upstream-faults.md.
+# For heads whose Block Limits page is too short; see docs/reference/known-issues.md.
 SELECT_UNMAP = """\
 udevadm settle; cd /sys/block/sda
 [ $(cat device/vpd_pgb0 | wc -c) -ge 64 ] || {
