@@ -32,6 +32,8 @@ QUESTIONS = {
     "how do I recover after a power outage of the whole cluster": (
         "guide/troubleshooting.html#after-a-power-outage"
     ),
+    "what must I keep off-site": "guide/planning.html#what-to-keep-outside-the-cluster",
+    "survive a rack failure": "guide/planning.html#surviving-the-loss-of-a-rack-or-a-site",
     "send email alerts": "guide/monitoring.html#notifications",
     "a host won't join": "guide/installation.html#if-a-host-cannot-join",
     "faults of other software": "reference/known-issues.html#faults-of-other-software",
