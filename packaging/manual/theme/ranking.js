@@ -50,7 +50,7 @@ const SYNONYM_WEIGHT = 0.6;
 
 // The first matching prefix applies. Procedures precede generated references and internals.
 const PAGE_WEIGHTS = [
-    ["guide/", 1.25], ["reference/changes", 0.5], ["reference/json", 0.5], ["reference/releases", 0.8],
+    ["guide/", 1.25], ["reference/changes", 0.5], ["reference/json", 0.5],
     ["reference/", 1.1], ["man/org.", 0.5], ["man/", 0.8], ["internals/", 0.7], ["index.", 0.3], ["", 1],
 ];
 const HEADING_WEIGHT = 1.5;
