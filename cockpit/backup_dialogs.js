@@ -11,7 +11,7 @@ import { copiesField } from "./layouts.js";
 import { preview, remarksView } from "./remarks.js";
 import { INTERVALS, intervalLabel, intervalOptions } from "./snapshot_dialogs.js";
 import { timeOfDay } from "./spellings.js";
-import { NAME, nameError, volumeRequest } from "./volume_dialogs.js";
+import { nameError, newNameField, volumeRequest } from "./volume_dialogs.js";
 
 const _ = cockpit.gettext;
 
@@ -64,7 +64,7 @@ async function selection(volume, target) {
     return {
         values: { volume: volume?.name ?? "", target: target ?? usual?.target ?? names[0] },
         fields: values => [
-            !volume && { name: "volume", label: _("Volume"), error: nameError(values.volume) },
+            !volume && { name: "volume", label: _("Volume"), required: true, error: nameError(values.volume), refusals: ["NotFound"] },
             !target && { name: "target", label: _("Backup target"), kind: "select", options: names.map(each => [each, each]) },
         ],
         request: (values, member, signature, args, options) => ({
@@ -82,7 +82,6 @@ export async function create(volume = null, target = null) {
         values,
         intro: () => h("p", null, _("The volume stays online. The backup is kept until you delete it.")),
         fields,
-        valid: chosen => NAME.test(chosen.volume),
         request: chosen => request(chosen, "Backup"),
         command: chosen => ["backup", "create", chosen.volume || "VOLUME", "--to", chosen.target],
     });
@@ -106,7 +105,6 @@ export function scheduleForm(status) {
             { name: "every", label: _("Frequency"), kind: "select", options: intervals(chosen) },
             ...(isOff(chosen) ? [] : scheduleFields(chosen)),
         ],
-        valid: chosen => isOff(chosen) || (isTime(chosen) && areCounts(chosen)),
         request: (chosen, volume) => ({
             object: objectPath("volumes", volume?.id ?? chosen.volume), member: "SetBackupSchedule", signature: "d",
             values: [Number(chosen.every)], options: { ...options(chosen), target: chosen.target },
@@ -124,7 +122,6 @@ export function scheduleForm(status) {
 export async function schedule(volume = null, status = null) {
     const { values, fields } = await selection(volume, status?.target);
     const form = scheduleForm(status);
-    const valid = chosen => NAME.test(chosen.volume) && form.valid(chosen);
     const guardedRequest = async chosen => {
         if (!status)
             await requireNoSchedule(chosen);
@@ -143,8 +140,7 @@ export async function schedule(volume = null, status = null) {
             ? _("Existing backups are kept. The next backup reads the whole volume.")
             : _("The schedule never deletes backups that were started manually.")),
         fields: chosen => [...fields(chosen), ...form.fields(chosen)],
-        valid,
-        check: async chosen => valid(chosen) && preview(await guardedRequest(chosen)),
+        check: async (chosen, isComplete) => isComplete && preview(await guardedRequest(chosen)),
         submit: async (chosen, key, run) => run(await guardedRequest(chosen), key),
         success: chosen => format(_("Saved the backup schedule of volume $0"), chosen.volume),
         command: chosen => form.command(chosen, [chosen.volume || "VOLUME"]),
@@ -174,7 +170,6 @@ async function requireNoSchedule({ volume, target }) {
 const isOff = ({ every }) => every === "0";
 const hasWeekday = ({ every, at }) => /^\d/.test(at) && Number(every) % (7 * DAY_S) === 0;
 const isTime = ({ at }) => !at || TIME.test(at);
-const areCounts = values => Object.keys(KEEP).every(name => COUNT.test(values[name]));
 
 const scheduleFields = values => [
     {
@@ -184,9 +179,9 @@ const scheduleFields = values => [
     hasWeekday(values) &&
         { name: "weekday", label: _("Weekday"), kind: "select", options: [["", _("Any day")], ...Object.entries(WEEKDAYS)] },
     {
-        name: "keep", label: _("Backups to keep"), fields: Object.entries(KEEP).map(([name, [label]]) => ({ name, label })),
+        name: "keep", label: _("Backups to keep"),
+        fields: Object.entries(KEEP).map(([name, [label]]) => ({ name, label, error: !COUNT.test(values[name]) && _("Enter a number.") })),
         help: _("A backup is kept if any of these selects it. If all are empty, all backups are kept."),
-        error: !areCounts(values) && _("Enter a number."),
     },
 ];
 
@@ -239,11 +234,10 @@ export async function restore(backup) {
             _("Creates a volume of $0 with the contents of $1. Existing volumes are not changed."),
             size(backup.size_bytes), timestamp(backup.made))),
         fields: values => [
-            { name: "name", label: _("Name of the new volume"), error: nameError(values.name) },
+            newNameField(values.name, _("Name of the new volume")),
             ...followers.fields(values),
             { ...copies, options: [["0", _("Same as the original")], ...copies.options] },
         ],
-        valid: ({ name }) => NAME.test(name),
         request: values => ({
             object: ROOT, member: "RestoreBackup", signature: "ss", values: [uniqueName(backup), values.name],
             options: api.compact({ target: backup.target, copies: Number(values.copies), followers: followers.pairs(values) }),
@@ -265,14 +259,13 @@ export async function createStandby(backups) {
         values: { name: "", every: "3600", ...followers.values },
         intro: () => h("p", null, _("A standby volume applies each new backup until you promote it.")),
         fields: values => [
-            { name: "name", label: _("Name of the new volume"), error: nameError(values.name) },
+            newNameField(values.name, _("Name of the new volume")),
             ...followers.fields(values),
             {
                 name: "every", label: _("Frequency"), kind: "select", help: _("Use the frequency of the backups."),
                 options: [300, 900, ...INTERVALS.keys()].filter(Boolean).map(each => [String(each), intervalLabel(each)]),
             },
         ],
-        valid: ({ name }) => NAME.test(name),
         request: values => ({
             object: ROOT, member: "RestoreBackup", signature: "ss", values: [backup.volume_id, values.name],
             options: { target: backup.target, every_s: Number(values.every), followers: followers.pairs(values) },

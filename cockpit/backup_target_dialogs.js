@@ -6,8 +6,8 @@ import { ROOT } from "./dbus.js";
 import { openDialog } from "./dialog.js";
 import { h } from "./dom.js";
 import { format, number } from "./format.js";
-import { isPasswordValid, passwordFields } from "./share_dialogs.js";
-import { NAME, nameError } from "./volume_dialogs.js";
+import { passwordFields } from "./share_dialogs.js";
+import { newNameField } from "./volume_dialogs.js";
 
 const _ = cockpit.gettext;
 const ngettext = cockpit.ngettext;
@@ -90,9 +90,9 @@ export function add(existing = null, onDone = null) {
         ],
         onDone,
         fields: values => [
-            !existing && { name: "name", label: _("Name"), error: nameError(values.name) },
+            !existing && { ...newNameField(values.name), refusals: [] }, // it may be the location that exists
             { name: "type", label: _("Type"), kind: "select", options: [...TYPES].map(([prefix, { title }]) => [prefix, title]) },
-            { name: "location", label: _("Location"), help: TYPES.get(values.type).help },
+            { name: "location", label: _("Location"), required: true, help: TYPES.get(values.type).help },
             ...TYPES.get(values.type).credentials,
             !existing && {
                 name: "source", label: _("Encryption"), kind: "select",
@@ -100,8 +100,6 @@ export function add(existing = null, onDone = null) {
             },
             ...(values.source === "enter" ? passwordFields(values) : generatedFields(generated)),
         ],
-        valid: values => NAME.test(values.name) && values.location.trim() &&
-            (values.source === "enter" ? isPasswordValid(values) : values.stored),
         request: values => ({
             object: ROOT, member: "AddBackupTarget", signature: "sss",
             values: [values.name, urlOf(values), values.source === "enter" ? values.password.trim() : generated],
@@ -121,7 +119,7 @@ export function add(existing = null, onDone = null) {
 const generatedFields = password => [
     { name: "generated", content: h("div", { class: "credentials" }, properties([_("Password"), h("code", null, password)])) },
     {
-        name: "stored", label: _("I have stored this password outside the cluster"), kind: "checkbox",
+        name: "stored", label: _("I have stored this password outside the cluster"), kind: "checkbox", required: true,
         help: _("It is not shown again, and no backup can be restored without it."),
     },
 ];

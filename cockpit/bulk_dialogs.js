@@ -5,6 +5,7 @@ import { icon, message } from "./components.js";
 import { ROOT } from "./dbus.js";
 import { openDialog } from "./dialog.js";
 import { h } from "./dom.js";
+import { confirmationField } from "./fields.js";
 import { format, number } from "./format.js";
 import { affectsAll, dryRun, executeAll } from "./jobs.js";
 import { copiesField } from "./layouts.js";
@@ -54,7 +55,6 @@ export const BULK_ACTIONS = [
                 name: "atomic", label: _("Create all at one instant"), kind: "checkbox",
                 help: _("The snapshots are consistent with each other. Attached volumes must be on one host."),
             }],
-            valid: snapshots.isValidName,
             request: ({ name }, volume) => volumeRequest(volume, "Snapshot", "s", [name]),
             jointRequest: ({ name, atomic }) => atomic &&
                 { object: ROOT, member: "CreateSnapshotGroup", signature: "ass", values: [volumes.map(volume => volume.id), name] },
@@ -95,8 +95,7 @@ export const BULK_ACTIONS = [
             return {
                 values: { confirmation: "" },
                 intro: () => [errorNotes(volumes), h("p", null, _("Their data and snapshots are deleted permanently."))],
-                fields: () => [{ name: "confirmation", label: format(_("Type $0 to confirm"), `"${phrase}"`) }],
-                valid: ({ confirmation }) => confirmation.trim() === phrase,
+                fields: values => [confirmationField(phrase, values, `"${phrase}"`)],
                 comesLast: ({ followers }) => followers?.length > 0 && followers.every(name => names(volumes).includes(name)),
                 wholeGroups: true,
                 request: (_values, volume) => volumeRequest(volume, "Delete"),
@@ -143,7 +142,7 @@ export async function openBulkDialog(action, selected, selection) {
                 format(_("Skipped, because the action does not apply: $0"), names(skipped).join(", "))),
             spec.intro?.(),
         ],
-        check: values => (spec.valid?.(values) ?? true) && (joint(values) ? preview(joint(values)) : check(requests(values))),
+        check: (values, isComplete) => isComplete && (joint(values) ? preview(joint(values)) : check(requests(values))),
         submit: async (values, key, run) => {
             if (joint(values)) {
                 await run(joint(values), key);

@@ -24,8 +24,8 @@ export async function create() {
             !multi && defaults.length > 0 && h("p", null,
                 format(_("Other hosts will reach it at $0. This address must be static."), defaults.join(", "))),
         ],
-        fields: ({ multi }) => [
-            { name: "name", label: _("Cluster name") },
+        fields: ({ multi, addresses }) => [
+            { name: "name", label: _("Cluster name"), required: true },
             {
                 name: "multi", label: _("More hosts will join"), kind: "checkbox",
                 help: multi
@@ -34,9 +34,9 @@ export async function create() {
             },
             multi && {
                 name: "addresses", label: _("Addresses of this host"), help: _("One static address for each data network."),
+                incomplete: splitList(addresses).length === 0 && _("Enter at least one address."),
             },
         ],
-        valid: ({ name, multi, addresses }) => name && (!multi || splitList(addresses).length > 0),
         command: ({ name, multi, addresses }) => ["cluster", "init",
             ...(multi ? repeatOption("--address", splitList(addresses)) : ["--single"]), "--name", name || "NAME"],
         submit: async ({ name, multi, addresses }) => {
@@ -56,13 +56,12 @@ export function join() {
         values: { token: "", addresses: "" },
         intro: () => h("p", null, _("To get a token, open Hosts on a member of the cluster and choose Add a host.")),
         fields: () => [
-            { name: "token", label: _("Token"), kind: "secret", normalize: joinToken },
+            { name: "token", label: _("Token"), kind: "secret", required: true, normalize: joinToken },
             {
                 name: "addresses", label: _("Addresses of this host"),
                 help: _("One for each data network, in the cluster's order. Defaults to the configured addresses."),
             },
         ],
-        valid: ({ token }) => token.trim(),
         command: ({ addresses }) => ["join", "-", ...repeatOption("--address", splitList(addresses))],
         submit: async ({ token, addresses }) => {
             const options = addresses.trim() ? { addresses: splitList(addresses) } : {};
@@ -90,7 +89,6 @@ export function stop() {
 export function setManagers(nodes) {
     const current = nodes.filter(node => node.roles.includes("manager"));
     const eligible = nodes.filter(node => node.state === "online" || current.includes(node));
-    const valid = ({ chosen }) => MANAGER_COUNTS.includes(chosen.length);
     openDialog({
         title: _("Managers"),
         button: _("Save"),
@@ -99,9 +97,8 @@ export function setManagers(nodes) {
             _("Failover and rebuilds need a manager. Three managers tolerate the loss of one host, and five the loss of two.")),
         fields: values => [{
             name: "chosen", label: _("Hosts"), kind: "checkboxes", options: eligible.map(node => [node.id, node.id]),
-            help: !valid(values) && _("Select one, three or five."),
+            error: !MANAGER_COUNTS.includes(values.chosen.length) && _("Select one, three or five."),
         }],
-        valid,
         request: ({ chosen }) => ({ object: ROOT, member: "SetManagers", signature: "as", values: [chosen] }),
         command: ({ chosen }) => ["cluster", "set", ...repeatOption("--manager", chosen)],
     });

@@ -1,10 +1,10 @@
 // Small building blocks of the pages: icons, badges, cards, bars and messages.
 
 import { compact } from "./api.js";
-import { h } from "./dom.js";
+import { h, render } from "./dom.js";
 import { format, timeAgo, timestamp } from "./format.js";
 import { notifyResult } from "./notifications.js";
-import { refusalOf } from "./refusals.js";
+import { UNCHECKED, refusalOf } from "./refusals.js";
 
 const _ = cockpit.gettext;
 
@@ -37,13 +37,28 @@ export const volumeLink = name => link(["volumes", name], {}, name);
 /** Separates the items with commas. */
 export const commaList = items => items.map((item, index) => [index > 0 && ", ", item]);
 
-/** `kind` is "primary", "danger" or "link". A `blocker` disables the button, and says why. So does
- * the refusal of `needs`: the least demanding request of its dialog, or a list of alternatives. */
+/** `kind` is "primary", "danger" or "link". With a `blocker`, the button looks disabled, and a click
+ * shows that reason. The same holds for the refusal of `needs`: the least demanding request of its
+ * dialog, or a list of alternatives. */
 export function button(text, onclick, { kind = "", label = null, blocker = null, needs = null } = {}) {
     blocker ||= needs && refusalOf(...[needs].flat());
     return h("button", {
-        type: "button", class: kind, "aria-label": label, disabled: Boolean(blocker), title: blocker || null, onclick,
+        type: "button", class: kind, "aria-label": label, disabled: blocker === UNCHECKED, "aria-disabled": blocker ? "true" : null,
+        title: blocker || null, onclick: blocker ? () => explain(label ?? text, blocker) : onclick,
     }, text);
+}
+
+/** A tooltip would reach neither the keyboard nor a touch screen. */
+function explain(action, reason) {
+    const element = document.createElement("dialog");
+    element.setAttribute("aria-labelledby", "dialog-title");
+    element.addEventListener("close", () => element.remove());
+    render(element,
+        h("h2", { id: "dialog-title" }, format(_("$0 (not possible now)"), action)),
+        h("p", null, message(reason)),
+        h("div", { class: "buttons" }, button(_("Close"), () => element.close(), { kind: "primary" })));
+    document.body.append(element);
+    element.showModal();
 }
 
 /** A button in a table row. Its label for screen readers includes the row's `name`. */

@@ -1,8 +1,9 @@
 // Modal dialogs for changes: a form, what vastskyd's dry run says about it, and the equivalent command.
 
-import { button, code, icon, link, message } from "./components.js";
+import { button, code, icon, link, message, note } from "./components.js";
 import { randomId } from "./dbus.js";
 import { h, render } from "./dom.js";
+import { allFields, faultOf, fieldView } from "./fields.js";
 import { commandLine } from "./format.js";
 import { execute, isRefusal } from "./jobs.js";
 import { dismissTransient, notifyError } from "./notifications.js";
@@ -22,14 +23,14 @@ const RECHECK_BACKOFF = 5;
  *   current()          loads these values again. Fields that the user has not edited take them, so that
  *                      a request which replaces all settings does not undo another administrator's change
  *   intro()            explains what will happen
- *   fields()           see `field`
+ *   fields()           see fields.js. They say why the form cannot be sent
  *   command()          the arguments of the equivalent vastskyctl command
- *   valid()            whether the form can be submitted
+ *   blocker()          why the form cannot be sent, if no single field is the reason
  *   request()          the D-Bus call (see jobs.js), whose dry run is shown
  *   success()          the notification for a call without a job; a job reports its own result
  *   goTo()             the path of the page to open afterwards
  *   onDone()           runs when the call and its job have succeeded, which may be much later
- *   check()            replaces the dry run. It returns content to show, or throws
+ *   check(_, isComplete)  replaces the dry run. It returns content to show, or throws
  *   submit(_, key, run)  replaces the call. `key` is the idempotency key, and `run(request, key)`
  *                      executes and reports a request. Returned content is shown
  */
@@ -50,6 +51,8 @@ class Dialog {
         this.spec = spec;
         this.values = { ...spec.values };
         this.typed = {}; // the contents of text fields, before `normalize`
+        this.marked = new Set(); // the names of the fields that have kept a submission from being sent
+        this.showsBlocker = false;
         this.key = randomId();
         this.busy = false;
         this.checked = {}; // `content` or `error`
@@ -82,8 +85,17 @@ class Dialog {
         this.element.showModal();
     }
 
-    isValid() {
-        return Boolean(this.spec.valid?.(this.values) ?? true);
+    fields() {
+        return (this.spec.fields?.(this.values) ?? []).filter(Boolean);
+    }
+
+    faultyFields() {
+        return allFields(this.fields()).filter(each => faultOf(each, this.values));
+    }
+
+    /** Whether the request can be built from the values. */
+    isComplete() {
+        return this.faultyFields().every(each => each.confirms) && !this.spec.blocker?.(this.values);
     }
 
     async loadCurrent() {
@@ -95,6 +107,7 @@ class Dialog {
         Object.assign(this.values, values);
         Object.assign(this.typed, typed);
         this.checked.isRefused = false;
+        this.showsBlocker = false;
         this.submitError = null;
         this.key = randomId();
         this.scheduleCheck(DEBOUNCE_MS);
@@ -120,8 +133,8 @@ class Dialog {
         try {
             await this.loadCurrent();
             if (spec.check)
-                checked.content = await spec.check(values);
-            else if (this.isValid())
+                checked.content = await spec.check(values, this.isComplete());
+            else if (this.isComplete())
                 checked.content = await preview(withOverride(spec.request(values), values));
         } catch (error) {
             Object.assign(checked, { error, isRefused: isRefusal(error) });
@@ -140,8 +153,16 @@ class Dialog {
 
     async submit(event) {
         event.preventDefault();
-        if (this.busy || this.awaitsCheck || !this.isValid())
+        if (this.busy || this.awaitsCheck)
             return;
+        const faulty = this.faultyFields();
+        if (faulty.length > 0 || !this.isComplete() || this.checked.isRefused) {
+            faulty.forEach(each => this.marked.add(each.name));
+            this.showsBlocker = faulty.length === 0;
+            this.render();
+            this.focusFault();
+            return;
+        }
         const { spec, element } = this;
         this.cancelCheck();
         Object.assign(this, { busy: true, submitError: null });
@@ -164,7 +185,16 @@ class Dialog {
         }
         this.busy = false;
         this.render();
-        element.querySelector(this.result ? "button" : "[role=alert]")?.focus();
+        if (this.result)
+            element.querySelector("button").focus();
+        else
+            this.focusFault();
+    }
+
+    focusFault() {
+        const fault = this.element.querySelector("[aria-invalid=true], [role=alert]");
+        fault?.focus({ preventScroll: true });
+        fault?.scrollIntoView({ block: "center" }); // with its label and its message
     }
 
     fail(error) {
@@ -182,22 +212,30 @@ class Dialog {
     }
 
     form() {
-        const { spec, values } = this;
-        const error = this.submitError ?? this.checked.error;
+        const { spec, values, typed, marked } = this;
+        const fields = this.fields();
+        const change = this.change.bind(this);
+        const blocker = this.showsBlocker && spec.blocker?.(values);
+        const error = blocker ? new Error(blocker) : this.submitError ?? this.checked.error;
+        const refused = error && allFields(fields).find(each => each.refusals?.includes(error.code) && !faultOf(each, values));
+        const faultless = this.faultyFields().every(each => each.confirms || !marked.has(each.name));
+        const box = error && errorBox(error, values, change);
+        const refusal = refused && { name: refused.name, view: box };
         return h("form", { onsubmit: event => this.submit(event), key: "form", novalidate: true },
             h("h2", { id: "dialog-title" }, spec.title),
             spec.intro && h("div", null, spec.intro(values)),
-            (spec.fields?.(values) ?? []).filter(Boolean)
-                .map(each => field(each, { ...values, ...this.typed }, this.change.bind(this))),
-            h("div", { role: "status", class: "checked", key: "checked" }, !error && this.checked.content),
-            error && errorBox(error, values, changed => this.change(changed)),
+            fields.map(each => fieldView(each, { values, typed, marked, change, refusal })),
+            h("div", { role: "status", class: "checked", key: "checked" },
+                this.awaitsCheck ? note(_("Checking…")) : !error && faultless && this.checked.content),
+            !refusal && box,
             spec.command && h("div", { class: "command", key: "command" },
                 h("span", null, _("Equivalent command:")), " ",
                 code(commandLine([...spec.command(values), ...(isAddressForced(values) ? ["--force-address"] : [])]))),
             h("div", { class: "buttons", key: "buttons" },
                 h("button", {
                     type: "submit", class: spec.dangerous ? "danger" : "primary",
-                    disabled: this.busy || this.awaitsCheck || !this.isValid() || this.checked.isRefused, "aria-busy": this.busy,
+                    disabled: this.busy || this.awaitsCheck, "aria-busy": this.busy,
+                    "aria-describedby": this.checked.isRefused ? "refusal" : null,
                 }, spec.button),
                 h("button", { type: "button", onclick: () => this.element.close(), autofocus: Boolean(spec.dangerous) },
                     _("Cancel"))));
@@ -217,7 +255,7 @@ const withOverride = (request, values) =>
     isAddressForced(values) ? { ...request, options: { ...request.options, force_address: true } } : request;
 
 function errorBox(error, values, change) {
-    return h("div", { class: "error", role: "alert", tabindex: "-1", key: "error" }, icon("bad"),
+    return h("div", { id: "refusal", class: "error", role: "alert", tabindex: "-1", key: "error" }, icon("bad"),
         h("div", null, error.code === "NoSpace" ? noSpace(error, change) : errorText(error),
             error.code === "AddressInUse" && h("p", { class: "actions" },
                 button(_("Use it anyway"), () => change({ accepted_address: values.address })))));
@@ -241,56 +279,3 @@ export function errorText(error) {
         : error.hint && message(error.hint);
     return [h("p", null, message(error.message)), hint && h("p", null, hint)];
 }
-
-/** `kind` is "text", "multiline", "secret", "file", "checkbox", "select" or "checkboxes". The last two take
- * `options`, pairs of value and text; "checkboxes" keeps the order of selection. `error` replaces
- * `help`. An entry with `fields` is a row of short fields, and one with `content` only shows that.
- * `normalize` converts the input to the value; by default, a text is trimmed. */
-function field({ name, label, kind = "text", options, fields, content, help, error, normalize }, values, changeValues) {
-    const id = `field-${name}`;
-    const value = values[name];
-    const convert = normalize ?? (input => kind === "text" ? input.trim() : input);
-    const change = input => changeValues({ [name]: convert(input) }, { [name]: input });
-    const helpId = help || error ? `${id}-help` : null;
-    const below = helpId && h("p", { id: helpId, class: error ? "invalid" : "note" }, error || help);
-    const common = { id, "aria-describedby": helpId, "aria-invalid": error ? "true" : null };
-    if (content)
-        return h("div", { class: "field", key: id }, content);
-    if (fields)
-        return h("fieldset", { class: "field", key: id, "aria-describedby": helpId }, h("legend", null, label),
-            h("div", { class: "field-row" }, fields.map(each => field(each, values, changeValues))), below);
-    if (kind === "file")
-        return h("div", { class: "field", key: id }, h("label", { for: id }, label),
-            h("input", { ...common, type: "file", onchange: async event => change(await fileText(event.target.files[0])) }), below);
-    if (kind === "checkbox")
-        return h("div", { class: "field checkbox", key: id },
-            h("input", { ...common, type: "checkbox", checked: value, onchange: event => change(event.target.checked) }),
-            h("label", { for: id }, label), below);
-    if (kind === "checkboxes")
-        return h("fieldset", { class: "field", key: id, "aria-describedby": helpId },
-            h("legend", null, label),
-            options.map(([each, text]) => h("div", { class: "checkbox", key: each },
-                h("input", {
-                    id: `${id}-${each}`, type: "checkbox", checked: value.includes(each),
-                    onchange: event => change(
-                        event.target.checked ? [...value, each] : value.filter(other => other !== each)),
-                }),
-                h("label", { for: `${id}-${each}` }, text))),
-            below);
-    const input = kind === "select"
-        ? h("select", { ...common, value, onchange: event => change(event.target.value) },
-            options.map(([each, text]) => h("option", { value: each, key: each }, text)))
-        : h(kind === "multiline" ? "textarea" : "input", {
-            ...common, type: { text: "text", secret: "password" }[kind], value, spellcheck: "false",
-            autocomplete: kind === "secret" ? "new-password" : "off",
-            autocapitalize: "none", oninput: event => change(event.target.value),
-        });
-    return h("div", { class: "field", key: id }, h("label", { for: id }, label), input, below);
-}
-
-/** Reads the start of a UTF-8 or UTF-16 file, without NULs. The result is empty only if no file is chosen. */
-const fileText = file => !file ? "" : new Promise(resolve => {
-    const reader = new FileReader();
-    reader.onloadend = () => resolve(reader.result?.replaceAll("\0", "") || "?");
-    reader.readAsText(file.slice(0, 128 * 1024));
-});

@@ -40,10 +40,10 @@ export function enrolSeveral(disks) {
         values: { chosen: [...empty.keys()] },
         intro: () => h("p", null, _("Disks that contain data are not listed. Enrol them individually.")),
         fields: () => [empty.size > 0 && {
-            name: "chosen", label: _("Disks"), kind: "checkboxes",
+            name: "chosen", label: _("Disks"), kind: "checkboxes", required: true,
             options: [...empty].map(([name, disk]) => [name, `${name}, ${size(disk.size_bytes)}`]),
         }],
-        valid: ({ chosen }) => chosen.length > 0,
+        blocker: () => empty.size === 0 && _("There is no empty disk."),
         command: ({ chosen }) => ["disk", "enrol", ...(chosen.length ? chosen : ["DISK"])],
         submit: async ({ chosen }, key) => {
             const requests = chosen.map(name => enrolRequest(empty.get(name)));

@@ -4,8 +4,8 @@ import * as api from "./api.js";
 import { ROOT, call } from "./dbus.js";
 import { openDialog } from "./dialog.js";
 import { h } from "./dom.js";
+import { confirmationField } from "./fields.js";
 import { duration, exactDuration, format, repeatOption } from "./format.js";
-import { preview } from "./remarks.js";
 
 const _ = cockpit.gettext;
 
@@ -13,8 +13,11 @@ const MAINTENANCE_DURATIONS_S = [1800, 7200, 28800, 86400];
 
 const roles = values => ["storage", "head"].filter(role => values[role]);
 
-const roleFields = () => [
-    { name: "storage", label: _("Storage role: provides disks"), kind: "checkbox" },
+const roleFields = chosen => [
+    {
+        name: "storage", label: _("Storage role: provides disks"), kind: "checkbox",
+        incomplete: chosen.length === 0 && _("Select at least one role."),
+    },
     { name: "head", label: _("Head role: attaches volumes"), kind: "checkbox" },
 ];
 
@@ -29,8 +32,7 @@ export function add() {
         button: _("Create token"),
         values: { storage: true, head: true },
         intro: () => h("p", null, _("Install vastskyd on the new host, then join it with a token. A token is valid for one hour.")),
-        fields: roleFields,
-        valid: values => roles(values).length > 0,
+        fields: values => roleFields(roles(values)),
         command: values => ["cluster", "token", ...(roles(values).length === 2 ? [] : repeatOption("--role", roles(values)))],
         submit: async values => {
             const [token] = await call(ROOT, "CreateToken", "as", [roles(values)]);
@@ -53,11 +55,10 @@ export function configure(node) {
         values: valuesOf(node),
         current: async () => valuesOf(await api.node(node.id)),
         intro: () => h("p", null, _("Volumes stay online. A role that is in use cannot be removed.")),
-        fields: () => [
+        fields: values => [
             { name: "rack", label: _("Rack (optional)"), help: _("New copies of a volume are placed in different racks where possible.") },
-            ...roleFields(),
+            ...roleFields(allRoles(values)),
         ],
-        valid: values => allRoles(values).length > 0,
         request: values => ({ object: node.object, member: "Configure", options: { rack: values.rack, roles: allRoles(values) } }),
         command: values => ["node", "set", node.id, "--rack", values.rack, ...repeatOption("--role", allRoles(values))],
     });
@@ -95,7 +96,6 @@ export function rebuildNow(node) {
 
 export function remove(node) {
     const isUnreachable = node.state === "unreachable";
-    const request = () => ({ object: node.object, member: "Remove" });
     openDialog({
         title: format(_("Remove host $0"), node.id),
         button: _("Remove"),
@@ -104,10 +104,8 @@ export function remove(node) {
         intro: () => h("p", null, isUnreachable
             ? _("The host and its disks are removed permanently. Its data is rebuilt on other hosts, and its volumes can be attached elsewhere.")
             : _("The host leaves the cluster. Retire its disks and detach its volumes first.")),
-        fields: () => [isUnreachable && { name: "confirmation", label: format(_("Type $0 to confirm"), node.id) }],
-        valid: ({ confirmation }) => !isUnreachable || confirmation === node.id,
-        request,
-        check: () => preview(request()),
+        fields: values => [isUnreachable && confirmationField(node.id, values)],
+        request: () => ({ object: node.object, member: "Remove" }),
         command: () => ["node", "remove", node.id],
         success: () => format(_("Removed host $0"), node.id),
         goTo: () => ["hosts"],

@@ -31,17 +31,16 @@ export function configure(volume) {
         current: whileServed(volume),
         intro: () => h("p", null,
             _("The host that the volume is attached to runs the iSCSI target. Initiators log in with CHAP.")),
-        fields: () => [
+        fields: ({ initiators }) => [
             {
-                name: "initiators", label: _("Allowed initiators"),
+                name: "initiators", label: _("Allowed initiators"), incomplete: splitList(initiators).length === 0 && _("Enter at least one IQN."),
                 help: _("IQNs separated by spaces, such as iqn.1993-08.org.debian:01:abc."),
             },
             {
-                name: "address", label: _("Floating IP address (optional)"),
+                name: "address", label: _("Floating IP address (optional)"), refusals: ["AddressInUse"],
                 help: _("Follows the volume on failover, for example 192.0.2.10/24. Defaults to the host's addresses."),
             },
         ],
-        valid: ({ initiators }) => splitList(initiators).length > 0,
         request,
         command: values => {
             const { initiators, address, no_address } = changes(values);

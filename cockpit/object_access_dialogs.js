@@ -54,12 +54,11 @@ export function addKey(store) {
         button: _("Add"),
         values: { name: "", buckets: "", read_only: false, append_only: false },
         fields: () => [
-            { name: "name", label: _("Name"), help: _("For example, the name of the key's user.") },
+            { name: "name", label: _("Name"), required: true, refusals: ["Exists"], help: _("For example, the name of the key's user.") },
             { name: "buckets", label: _("Buckets (optional)"), help: _("Separated by spaces. Leave it empty for all buckets.") },
             { name: "read_only", label: _("Read only"), kind: "checkbox" },
             { name: "append_only", label: _("Append only"), kind: "checkbox", help: _("The key cannot destroy a version or change a bucket.") },
         ],
-        valid: ({ name }) => name,
         request,
         command: ({ name, read_only, append_only, buckets }) => [
             "objects", "key", "add", store.name, name || "NAME", ...repeatOption("--bucket", splitList(buckets)),
@@ -103,12 +102,14 @@ export function configureSpread(store) {
         values: valuesOf(store),
         current: async () => valuesOf(await api.objectStore(store.name)),
         intro: () => h("p", null, _("The API has no authentication or encryption. Saving restarts the gateways.")),
-        fields: () => [
-            { name: "bucket", label: _("Bucket") },
-            { name: "networks", normalize: spellings.networks, label: _("Client networks"), help: _("Separated by spaces, such as 192.0.2.0/24.") },
+        fields: ({ networks }) => [
+            { name: "bucket", label: _("Bucket"), required: true },
+            {
+                name: "networks", normalize: spellings.networks, label: _("Client networks"), help: _("Separated by spaces, such as 192.0.2.0/24."),
+                incomplete: splitList(networks).length === 0 && _("Enter at least one network."),
+            },
             { name: "read_only", label: _("Read only"), kind: "checkbox" },
         ],
-        valid: values => values.bucket.trim() && splitList(values.networks).length > 0,
         request: ({ at_time, at_name, ...values }) => storeRequest(store, "SetStoreSpread", "", [], api.compact({
             bucket: values.bucket.trim(), networks: splitList(values.networks), read_only: values.read_only, at_time, at_name,
         })),
@@ -141,8 +142,10 @@ export const locate = store => openDialog({
     title: _("Locate an object"),
     button: _("Locate"),
     values: { bucket: "", key: "" },
-    fields: () => [{ name: "bucket", label: _("Bucket") }, { name: "key", label: _("Object key"), normalize: text => text }],
-    valid: ({ bucket, key }) => bucket.trim() && key,
+    fields: ({ key }) => [
+        { name: "bucket", label: _("Bucket"), required: true },
+        { name: "key", label: _("Object key"), normalize: text => text, incomplete: !key && _("Fill in this field.") },
+    ],
     command: ({ bucket, key }) => ["objects", "locate", store.name, `${bucket.trim() || "BUCKET"}/${key || "KEY"}`],
     submit: async ({ bucket, key }) => {
         const versions = await api.locateObject(store.name, bucket.trim(), key);

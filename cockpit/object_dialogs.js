@@ -4,11 +4,11 @@ import * as api from "./api.js";
 import { ROOT } from "./dbus.js";
 import { openDialog } from "./dialog.js";
 import { h } from "./dom.js";
+import { confirmationField } from "./fields.js";
 import { format, parseSize, repeatOption, splitList } from "./format.js";
 import { copiesField, defaultLayout } from "./layouts.js";
-import { preview } from "./remarks.js";
-import { automaticHeadField } from "./share_dialogs.js";
-import { NAME, listHeads, nameError, sizeArgument, sizeField, thinField } from "./volume_dialogs.js";
+import { addressField, automaticHeadField } from "./share_dialogs.js";
+import { listHeads, newNameField, sizeArgument, sizeField, thinField } from "./volume_dialogs.js";
 
 const _ = cockpit.gettext;
 
@@ -20,10 +20,7 @@ export const storeRequest = (store, member, signature = "", values = [], options
     ({ object: ROOT, member, signature: `s${signature}`, values: [store.name, ...values], options });
 
 const endpointFields = () => [
-    {
-        name: "address", label: _("Floating IP address"),
-        help: _("An unused address that clients connect to, with its prefix length, such as 192.0.2.10/24."),
-    },
+    addressField(),
     {
         name: "dns_names", label: _("DNS names (optional)"),
         help: _("Names of that address for the TLS certificate, separated by spaces."),
@@ -31,7 +28,7 @@ const endpointFields = () => [
 ];
 
 const weightField = weight => ({
-    name: "weight", label: _("Weight"), error: weight && !WEIGHT.test(weight) && _("Enter a number."),
+    name: "weight", label: _("Weight"), required: true, error: weight && !WEIGHT.test(weight) && _("Enter a number."),
     help: _("The set's share of new files. A set with weight 0 gets none."),
 });
 
@@ -48,11 +45,7 @@ export async function create() {
         button: _("Create"),
         values: { name: "", address: "", dns_names: "", ...NEW_SET, ...await defaultLayout() },
         intro: () => h("p", null, _("Creates volumes for an index and for a first set, and serves S3 over HTTPS.")),
-        fields: ({ name, size }) => [
-            { name: "name", label: _("Name"), error: nameError(name) },
-            sizeField(size), ...endpointFields(), ...placementFields(heads),
-        ],
-        valid: ({ name, size, address }) => NAME.test(name) && parseSize(size) > 0 && address.trim(),
+        fields: ({ name, size }) => [newNameField(name), sizeField(size), ...endpointFields(), ...placementFields(heads)],
         request: values => storeRequest(values, "CreateStore", "ts", [parseSize(values.size), values.address.trim()],
             { dns_names: splitList(values.dns_names), ...placementOptions(values) }),
         command: values => [
@@ -76,7 +69,7 @@ export function configure(store) {
         values: { address: store.address, dns_names: store.dns_names.join(" ") },
         intro: () => h("p", null, _("The gateways restart. Clients keep their access keys and the CA certificate.")),
         fields: endpointFields,
-        valid: values => values.address.trim() && Object.values(changes(values)).some(Boolean),
+        blocker: values => !Object.values(changes(values)).some(Boolean) && _("Nothing has been changed."),
         request: values => storeRequest(store, "SetStore", "", [], changes(values)),
         command: values => {
             const { address, dns_names } = changes(values);
@@ -89,7 +82,6 @@ export function configure(store) {
 }
 
 export function remove(store) {
-    const request = ({ keep }) => storeRequest(store, "DeleteStore", "", [], api.compact({ keep_volumes: keep }));
     openDialog({
         title: format(_("Delete object store $0"), store.name),
         button: _("Delete"),
@@ -98,13 +90,8 @@ export function remove(store) {
         intro: ({ keep }) => h("p", null, keep
             ? _("The store and its access keys are removed. The volumes keep their data.")
             : _("All objects, access keys, volumes and snapshots of the store are deleted permanently.")),
-        fields: () => [
-            { name: "keep", label: _("Keep the volumes"), kind: "checkbox" },
-            { name: "confirmation", label: format(_("Type $0 to confirm"), store.name) },
-        ],
-        valid: ({ confirmation }) => confirmation === store.name,
-        request,
-        check: values => preview(request(values)),
+        fields: values => [{ name: "keep", label: _("Keep the volumes"), kind: "checkbox" }, confirmationField(store.name, values)],
+        request: ({ keep }) => storeRequest(store, "DeleteStore", "", [], api.compact({ keep_volumes: keep })),
         command: ({ keep }) => ["objects", "delete", store.name, ...(keep ? ["--keep-volumes"] : [])],
         goTo: () => ["objects"],
     });
@@ -118,7 +105,6 @@ export async function addSet(store) {
         values: { weight: DEFAULT_WEIGHT, ...NEW_SET, ...await defaultLayout() },
         intro: () => h("p", null, _("The set is a new volume. Existing files are not moved to it.")),
         fields: ({ size, weight }) => [sizeField(size), weightField(weight), ...placementFields(heads)],
-        valid: ({ size, weight }) => parseSize(size) > 0 && WEIGHT.test(weight),
         request: values => storeRequest(store, "AddStoreSet", "t", [parseSize(values.size)],
             { weight: Number(values.weight), ...placementOptions(values) }),
         command: values => [
@@ -134,7 +120,6 @@ export const setWeight = (store, set) => openDialog({
     values: { weight: String(set.weight) },
     intro: () => set.draining && h("p", null, _("This also stops the removal of the set.")),
     fields: ({ weight }) => [weightField(weight)],
-    valid: ({ weight }) => WEIGHT.test(weight),
     request: ({ weight }) => storeRequest(store, "SetStoreWeight", "xx", [set.id, Number(weight)]),
     command: ({ weight }) => ["objects", "set", "weight", store.name, String(set.id), weight || "WEIGHT"],
 });

@@ -22,8 +22,9 @@ export function setDiskClass(disk) {
         title: format(_("Change the class of $0"), diskName(disk)),
         button: _("Save"),
         values: { disk_class: disk.disk_class ?? "" },
-        fields: ({ disk_class }) => [classField(disk_class, _("For example ssd or hdd. No data is moved until you rebalance."))],
-        valid: ({ disk_class }) => CLASS.test(disk_class),
+        fields: ({ disk_class }) => [
+            { ...classField(disk_class, _("For example ssd or hdd. No data is moved until you rebalance.")), required: true },
+        ],
         request: ({ disk_class }) => ({ object: disk.object, member: "SetClass", signature: "s", values: [disk_class] }),
         command: ({ disk_class }) => ["disk", "set", diskName(disk), "--class", disk_class || "CLASS"],
         success: () => format(_("Changed the class of $0"), diskName(disk)),
@@ -38,7 +39,6 @@ export function setVolumeClass(volume) {
         fields: ({ disk_class }) => [
             classField(disk_class, _("The volume moves to disks of this class, online. Leave it empty to allow any disk.")),
         ],
-        valid: ({ disk_class }) => !disk_class || CLASS.test(disk_class),
         request: ({ disk_class }) => volumeRequest(volume, "SetClass", "s", [disk_class]),
         command: ({ disk_class }) => ["volume", "set", volume.name, ...(disk_class ? ["--class", disk_class] : ["--no-class"])],
     });

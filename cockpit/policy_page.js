@@ -9,11 +9,12 @@ import { h } from "./dom.js";
 import { exactDuration, format, number, repeatOption } from "./format.js";
 import { intervalLabel, intervalOptions } from "./snapshot_dialogs.js";
 import { table } from "./table.js";
-import { listHeads, protectionHelp, standbyOptions } from "./volume_dialogs.js";
+import { lengthError, listHeads, protectionHelp, standbyOptions } from "./volume_dialogs.js";
 
 const _ = cockpit.gettext;
 
-const NAME = /^[a-z0-9][a-z0-9-]{0,31}$/;
+const NAME = /^[a-z0-9][a-z0-9-]*$/;
+const NAME_MAX = 32;
 const COUNT = /^[1-9]\d{0,2}$/;
 const DEFAULT_KEEP = 24;
 
@@ -89,7 +90,7 @@ async function edit(old) {
     };
     const policyOf = values => ({
         name: values.name, labels: values.labels.split(/\s+/).filter(Boolean),
-        ...(values.snapshots && { snapshot_every_s: Number(values.snapshots), snapshot_keep: Number(values.keep_snapshots) }),
+        ...(values.snapshots && { snapshot_every_s: Number(values.snapshots), snapshot_keep: Number(values.keep_snapshots) || DEFAULT_KEEP }),
         ...(values.backups === "off" && { backup_every_s: 0 }),
         ...(values.backups === "on" && { backup_every_s: Number(values.every), ...backups.request(values, { id: "" }).options }),
         ...(values.failover && { standby: values.failover === "on" ? values.standby : [] }),
@@ -102,8 +103,8 @@ async function edit(old) {
         current: old && current,
         fields: values => [
             !old && {
-                name: "name", label: _("Name"),
-                error: values.name && !NAME.test(values.name) && _("Use lower-case letters, digits and hyphens."),
+                name: "name", label: _("Name"), required: true, refusals: ["Exists"],
+                error: values.name && !NAME.test(values.name) ? _("Use lower-case letters, digits and hyphens.") : lengthError(values.name, NAME_MAX),
             },
             { name: "labels", label: _("Labels"), help: _("A volume must have all of these, separated by spaces. Without any, all volumes match.") },
             {
@@ -116,14 +117,14 @@ async function edit(old) {
             },
             modeField("backups", _("Backups")),
             ...(values.backups === "on"
-                ? [{ name: "target", label: _("Target"), kind: "select", options: targets.map(each => [each.name, each.name]) },
+                ? [{ name: "target", label: _("Target"), kind: "select", options: targets.map(each => [each.name, each.name]),
+                    error: targets.length === 0 && _("There is no backup target.") },
                     ...backups.fields(values).map(each => each?.name === "at" ? { ...each, help: null } : each)]
                 : []),
             modeField("failover", _("Failover")),
             values.failover === "on" && { name: "standby", label: _("Standby hosts"), kind: "checkboxes", options: standbyOptions(heads) },
             modeField("protection", _("Protection"), protectionHelp()),
         ],
-        valid: values => NAME.test(values.name) && COUNT.test(values.keep_snapshots) && (values.backups !== "on" || backups.valid(values)),
         request: values =>
             ({ object: ROOT, member: "CreatePolicy", signature: "a{sv}", values: [toVariants(policyOf(values))], options: { replace: Boolean(old) } }),
         command: values => ["policy", "create", values.name || "NAME", ...commandOptions(policyOf(values)), ...(old ? ["--replace"] : [])],

@@ -12,6 +12,9 @@ const MAX_REQUESTS = 1000; // more than any page has
 /** How many rows of a list, or alternatives, are checked. The dialog checks the others. */
 export const MAX_CHECKED = 8;
 
+/** The reason until the first dry run has ended. */
+export const UNCHECKED = _("Loading…");
+
 const results = new Map();
 let queue = Promise.resolve(); // vastskyd limits a client's concurrent calls
 // Each denial is logged. Cockpit reloads the page when the user gains access.
@@ -26,7 +29,7 @@ export function refusalOf(...requests) {
     if (!results.has(key)) {
         if (results.size >= MAX_REQUESTS)
             results.clear();
-        results.set(key, { reason: _("Loading…"), checked_ms: 0 });
+        results.set(key, { reason: UNCHECKED, checked_ms: 0 });
     }
     const result = results.get(key);
     const isOutdated = result.checked_ms < store.updated_ms;
@@ -38,13 +41,15 @@ export function refusalOf(...requests) {
     return result.reason;
 }
 
+const withHint = ({ message, hint }) => hint ? `${message}; ${hint}` : message;
+
 async function check(requests, result) {
     const start_ms = Date.now();
     let reason;
     for (const request of requests) {
         const error = isDenied ? null : await dryRun(request).catch(each => each);
         isDenied ||= Boolean(error?.code?.startsWith("Denied"));
-        reason = isRefusal(error) && !(request.incomplete && error.code === "Invalid") ? reason ?? error.message : "";
+        reason = isRefusal(error) && !(request.incomplete && error.code === "Invalid") ? reason ?? withHint(error) : "";
         if (!reason)
             break;
     }

@@ -98,7 +98,7 @@ function configure(volume) {
                 help: _("systemd units separated by spaces, such as my-db.service. Each host must list them in serve.units."),
             },
             {
-                name: "address", label: _("Floating IP address (optional)"),
+                name: "address", label: _("Floating IP address (optional)"), refusals: ["AddressInUse"],
                 help: _("With its prefix length, such as 192.0.2.10/24. Without the host's network, the services have only this address."),
             },
             { name: "host_network", label: _("Use the host's network, firewall and routes"), kind: "checkbox" },

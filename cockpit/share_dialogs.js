@@ -4,12 +4,12 @@ import * as api from "./api.js";
 import { ROOT } from "./dbus.js";
 import { openDialog } from "./dialog.js";
 import { h } from "./dom.js";
+import { confirmationField } from "./fields.js";
 import { format, number, parseSize, repeatOption } from "./format.js";
 import { defaultLayout, layoutArguments, layoutFields, layoutOptions } from "./layouts.js";
-import { preview } from "./remarks.js";
 import { nfsNetworks } from "./spellings.js";
 import {
-    NAME, encryptField, headOptions, listHeads, nameError, sizeArgument, sizeField, standbyOptions, thinField, volumeRequest,
+    encryptField, headOptions, listHeads, newNameField, sizeArgument, sizeField, standbyOptions, thinField, volumeRequest,
 } from "./volume_dialogs.js";
 
 const _ = cockpit.gettext;
@@ -33,18 +33,24 @@ const nfsText = ({ network, read_only, root_squash, all_squash, insecure }) =>
     [network, read_only && "ro", !root_squash && "no_root_squash", all_squash && "all_squash", insecure && "insecure"]
         .filter(Boolean).join(",");
 
-const accessFields = ({ nfs }) => [
-    {
-        name: "address", label: _("Floating IP address"),
-        help: _("An unused address that clients connect to, with its prefix length, such as 192.0.2.10/24."),
-    },
+export const addressField = () => ({
+    name: "address", label: _("Floating IP address"), required: true, refusals: ["AddressInUse"],
+    help: _("An unused address that clients connect to, with its prefix length, such as 192.0.2.10/24."),
+});
+
+/** An existing share has a path, which can only be replaced. */
+const accessFields = ({ nfs, smb }, { hasPath = false } = {}) => [
+    addressField(),
     {
         name: "nfs", label: _("NFS client networks"), normalize: nfsNetworks,
         help: _("Separated by spaces, such as 192.0.2.0/24 198.51.100.0/24,ro. Leave it empty for no NFS."),
         error: unknownOption(nfs) !== undefined &&
             _("Separate networks by spaces. The options after a comma are ro, no_root_squash, all_squash and insecure."),
+        incomplete: !smb && nfsEntries(nfs).length === 0 && _("Enter a network for NFS, or select Serve over SMB."),
     },
-    nfs.trim() && { name: "path", label: _("NFS path (optional)"), help: _("What clients mount. Defaults to a slash and the share's name.") },
+    nfs.trim() && (hasPath
+        ? { name: "path", label: _("NFS path"), required: true }
+        : { name: "path", label: _("NFS path (optional)"), help: _("What clients mount. Defaults to a slash and the share's name.") }),
     { name: "smb", label: _("Serve over SMB"), kind: "checkbox", help: _("Clients log in as one of the share's users.") },
     { name: "time_machine", label: _("Time Machine (preview)"), kind: "checkbox", help: _("Needs SMB, and excludes NFS.") },
 ];
@@ -61,9 +67,6 @@ const joinFields = ({ smb, domain_join }) => [
 ];
 
 const joinOptions = ({ domain_join, dns }) => domain_join ? { domain_join, dns: dnsServers(dns) } : {};
-
-const isAccessValid = ({ address, nfs, smb }) =>
-    address.trim() && (smb || nfsEntries(nfs).length > 0) && unknownOption(nfs) === undefined;
 
 const accessArguments = ({ address, nfs, path, smb, time_machine, domain_join, dns, head }) => [
     "--address", address.trim() || "ADDRESS", ...repeatOption("--nfs", nfsEntries(nfs)), ...(smb ? ["--smb"] : []),
@@ -84,7 +87,7 @@ export async function create() {
         values: { name: "", size: "", ...NO_ACCESS, ...defaults, thin: false, encrypt: false },
         intro: () => h("p", null, _("Creates a volume with an ext4 file system, and serves it over NFS, SMB or both.")),
         fields: values => [
-            { name: "name", label: _("Name"), error: nameError(values.name) },
+            newNameField(values.name),
             sizeField(values.size),
             ...accessFields(values),
             ...joinFields(values),
@@ -93,7 +96,6 @@ export async function create() {
             thinField(),
             encryptField(),
         ],
-        valid: values => NAME.test(values.name) && parseSize(values.size) > 0 && isAccessValid(values),
         request: ({ name, size, address, nfs, path, smb, time_machine, head, thin, encrypt, ...others }) => ({
             object: ROOT, member: "CreateShare", signature: "sts", values: [name, parseSize(size), address.trim()],
             options: api.compact({
@@ -119,7 +121,6 @@ export async function adopt(volume) {
             h("p", null, _("The root directory of the file system permanently gets the owner root and the mode 0710.")),
         ],
         fields: values => [...accessFields(values), ...joinFields(values), !volume.head && automaticHeadField(heads)],
-        valid: isAccessValid,
         request: ({ address, nfs, path, smb, time_machine, head, ...others }) =>
             volumeRequest(volume, "Share", "s", [address.trim()],
                 { nfs: parseNfs(nfs), ...api.compact({ path }), smb, time_machine, head, ...joinOptions(others) }),
@@ -137,7 +138,7 @@ export async function configure(share) {
     };
     const changes = values => Object.fromEntries(Object.entries(values)
         .map(([name, value]) => [name, typeof value === "string" ? value.trim() : value])
-        .filter(([name, value]) => String(value) !== String(before[name])));
+        .filter(([name, value]) => String(value) !== String(before[name]) && (name !== "path" || value)));
     openDialog({
         title: format(_("Settings of share $0"), share.name),
         button: _("Save"),
@@ -147,14 +148,13 @@ export async function configure(share) {
             changes(values).path && h("p", null, _("NFS clients must mount the share again at its new path.")),
         ],
         fields: values => [
-            ...accessFields(values),
+            ...accessFields(values, { hasPath: true }),
             share.domain && { name: "domain_join", label: _("New join file (optional)"), kind: "file" },
-            share.domain && DNS_FIELD,
+            share.domain && { ...DNS_FIELD, required: true },
             { name: "gateway", label: _("Gateway (optional)"), help: _("Defaults to the host's gateway in that network.") },
             heads.length > 0 && { name: "standby", label: _("Standby hosts"), kind: "checkboxes", options: standbyOptions(heads) },
         ],
-        valid: values => isAccessValid(values) && Object.keys(changes(values)).length > 0 && changes(values).dns !== "" &&
-            changes(values).path !== "",
+        blocker: values => Object.keys(changes(values)).length === 0 && _("Nothing has been changed."),
         request: values => {
             const { nfs, dns, ...others } = changes(values);
             const lists = { nfs: nfs === undefined ? null : parseNfs(nfs), dns: dns ? dnsServers(dns) : null };
@@ -179,7 +179,6 @@ const setArguments = ({ address, nfs, path, smb, time_machine, domain_join, dns,
 ].filter(Boolean).flat();
 
 export function remove(share) {
-    const request = ({ keep }) => volumeRequest(share, keep ? "Unshare" : "DeleteShare");
     openDialog({
         title: format(_("Delete share $0"), share.name),
         button: _("Delete"),
@@ -193,27 +192,21 @@ export function remove(share) {
                 "$0 client is connected. Unmount the share there first.",
                 "$0 clients are connected. Unmount the share there first.", share.clients), number(share.clients))),
         ],
-        fields: () => [
-            { name: "keep", label: _("Keep the volume"), kind: "checkbox" },
-            { name: "confirmation", label: format(_("Type $0 to confirm"), share.name) },
-        ],
-        valid: ({ confirmation }) => confirmation === share.name,
-        request,
-        check: values => preview(request(values)),
+        fields: values => [{ name: "keep", label: _("Keep the volume"), kind: "checkbox" }, confirmationField(share.name, values)],
+        request: ({ keep }) => volumeRequest(share, keep ? "Unshare" : "DeleteShare"),
         command: ({ keep }) => ["share", "delete", share.name, ...(keep ? ["--keep-volume"] : [])],
         goTo: () => ["shares"],
     });
 }
 
 export const passwordFields = ({ password, repeated }) => [
-    { name: "password", label: _("Password"), kind: "secret" },
+    { name: "password", label: _("Password"), kind: "secret", required: true },
     {
-        name: "repeated", label: _("Repeat the password"), kind: "secret",
+        name: "repeated", label: _("Repeat the password"), kind: "secret", required: true,
         error: repeated && !password.startsWith(repeated) && _("The passwords differ."),
+        incomplete: password !== repeated && _("The passwords differ."),
     },
 ];
-
-export const isPasswordValid = ({ password, repeated }) => password.trim() && password === repeated;
 
 /** A request with a password takes no idempotency key. */
 const openPasswordDialog = spec => openDialog({ ...spec, submit: (values, _key, run) => run(spec.request(values), null) });
@@ -224,7 +217,7 @@ export const addUser = share => openPasswordDialog({
     values: { user: "", password: "", repeated: "", uid: "", read_only: false },
     intro: () => h("p", null, _("The user exists only in this share, and only for SMB.")),
     fields: values => [
-        { name: "user", label: _("User name") },
+        { name: "user", label: _("User name"), required: true, refusals: ["Exists"] },
         ...passwordFields(values),
         {
             name: "uid", label: _("User ID (optional)"), help: _("The owner of the user's files, as NFS clients see it."),
@@ -232,7 +225,6 @@ export const addUser = share => openPasswordDialog({
         },
         { name: "read_only", label: _("Read only"), kind: "checkbox" },
     ],
-    valid: values => values.user && isPasswordValid(values) && (!values.uid || UID.test(values.uid)),
     request: ({ user, password, uid, read_only }) => ({
         ...volumeRequest(share, "AddShareUser", "ss", [user, password]),
         options: { uid: uid ? Number(uid) : null, read_only: read_only || null },
@@ -247,7 +239,6 @@ export const setPassword = (share, user) => openPasswordDialog({
     button: _("Change"),
     values: { password: "", repeated: "" },
     fields: passwordFields,
-    valid: isPasswordValid,
     request: ({ password }) => volumeRequest(share, "SetSharePassword", "ss", [user, password]),
     command: () => ["share", "user", "password", share.name, user],
 });

@@ -78,9 +78,9 @@ function hostDialog(heads, options) {
     openDialog({
         values: { head: defaultHead(heads) },
         fields: () => [heads.length > 0 && { name: "head", label: _("Host"), kind: "select", options: headOptions(heads) }],
-        valid: ({ head }) => head,
+        blocker: ({ head }) => !head && _("No other host with the head role is online."),
         ...options,
-        intro: () => h("p", null, heads.length > 0 ? options.intro : _("No other host with the head role is online.")),
+        intro: () => h("p", null, options.intro),
     });
 }
 

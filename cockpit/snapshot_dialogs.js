@@ -10,14 +10,13 @@ import { followersNote, nameError, volumeRequest } from "./volume_dialogs.js";
 
 const _ = cockpit.gettext;
 
-const NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,39}$/;
+const NAME_MAX = 40;
 const COUNT = /^[1-9]\d{0,5}$/;
 const DEFAULT_KEEP = 24;
 
-export const isValidName = ({ name }) => name === "" || NAME.test(name);
-
 export const nameField = ({ name }) => ({
-    name: "name", label: _("Snapshot name"), error: nameError(name, NAME), help: _("Defaults to the date and time."),
+    name: "name", label: _("Snapshot name"), help: _("Defaults to the date and time."),
+    error: nameError(name, NAME_MAX), refusals: ["Exists"],
 });
 
 export const fullName = (volume, name) => name ? `${volume.name}@${name}` : volume.name;
@@ -29,7 +28,6 @@ export function create(volume) {
         values: { name: "" },
         intro: () => h("p", null, _("The volume stays online. The first snapshot allocates additional disk space.")),
         fields: values => [nameField(values)],
-        valid: isValidName,
         request: ({ name }) => volumeRequest(volume, "Snapshot", "s", [name]),
         command: ({ name }) => ["snapshot", "create", fullName(volume, name)],
     });
@@ -118,7 +116,6 @@ export function schedule(volume) {
                 name: "keep", label: _("Snapshots to keep"), error: !COUNT.test(keep) && _("Enter a number of at least 1."),
             },
         ],
-        valid: ({ every, keep }) => every === "0" || COUNT.test(keep),
         request: ({ every, keep }) => volumeRequest(
             volume, "SetSnapshotSchedule", "dx", [Number(every), every === "0" ? DEFAULT_KEEP : Number(keep)]),
         command: ({ every, keep }) => ["volume", "set", volume.name, "--snapshot-every",

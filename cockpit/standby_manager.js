@@ -66,8 +66,7 @@ async function takeOver() {
         dangerous: true,
         values: { confirmed: false },
         intro: () => [...describe(plan), h("p", null, h("strong", null, format(question, plan.other)))],
-        fields: () => [{ name: "confirmed", label: _("Yes, I have checked that"), kind: "checkbox" }],
-        valid: ({ confirmed }) => confirmed,
+        fields: () => [{ name: "confirmed", label: _("Yes, I have checked that"), kind: "checkbox", required: true }],
         command: () => ["cluster", "take-over", ...(force ? ["--force"] : [])],
         submit: async () => {
             const [taken] = await call(ROOT, "TakeOver", "", [], { force });

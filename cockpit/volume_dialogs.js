@@ -5,6 +5,7 @@ import { icon, message } from "./components.js";
 import { ApiError, ROOT, objectPath } from "./dbus.js";
 import { openDialog } from "./dialog.js";
 import { h } from "./dom.js";
+import { confirmationField } from "./fields.js";
 import { exactSize, format, mayBeGrouped, number, parseSize, repeatOption, size } from "./format.js";
 import { execute } from "./jobs.js";
 import {
@@ -17,17 +18,24 @@ import { store } from "./store.js";
 const _ = cockpit.gettext;
 const ngettext = cockpit.ngettext;
 
-export const NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
+const NAME = /^[A-Za-z0-9][A-Za-z0-9._-]*$/;
 
-export const nameError = (text, pattern = NAME) => text && !pattern.test(text)
+export const lengthError = (text, maximum) => text.length > maximum &&
+    format(_("Use at most $0 characters. This has $1."), number(maximum), number(text.length));
+
+export const nameError = (text, maximum = 64) => text && !NAME.test(text)
     ? _("Use letters, digits, dots, hyphens and underscores, and start with a letter or digit.")
-    : null;
+    : lengthError(text, maximum);
+
+export const newNameField = (text, label = _("Name")) =>
+    ({ name: "name", label, required: true, error: nameError(text), refusals: ["Exists"] });
+
 const sizeError = text => mayBeGrouped(text) ? _("Enter the size without a thousands separator, such as 1500G or 1.5T.")
     : text && !(parseSize(text) > 0) ? _("Enter a size such as 512M, 10G or 1.5T.") : null;
 export const sizeArgument = text => parseSize(text) > 0 ? exactSize(parseSize(text)) : "SIZE";
 
 export const sizeField = (text, help = _("For example 512M, 10G or 1.5T.")) => ({
-    name: "size", label: _("Size"), error: sizeError(text),
+    name: "size", label: _("Size"), required: true, error: sizeError(text),
     help: parseSize(text) > 0 ? `${format(_("This is $0."), size(parseSize(text)))} ${help}` : help,
 });
 
@@ -60,7 +68,6 @@ export const volumeRequest = (volume, member, signature = "", values = [], optio
 
 export async function create() {
     const [heads, defaults] = await Promise.all([listHeads(), defaultLayout()]);
-    const valid = values => NAME.test(values.name) && parseSize(values.size) > 0;
     // A follower has the host and the standby hosts of its main volume.
     const placed = values => values.follow ? { ...values, head: "", standby: [] } : values;
     const plainRequest = ({ name, size, thin, for_guest, encrypt, follow, standby, ...layout }) => ({
@@ -73,7 +80,7 @@ export async function create() {
         button: _("Create"),
         values: { name: "", size: "", ...defaults, thin: false, for_guest: false, encrypt: false, follow: "", head: "", standby: [] },
         fields: ({ name, size, follow, ...layout }) => [
-            { name: "name", label: _("Name"), error: nameError(name), help: _("The device will be /dev/vastsky/NAME.") },
+            { ...newNameField(name), help: _("The device will be /dev/vastsky/NAME.") },
             sizeField(size),
             ...layoutFields(layout, { isNew: true }),
             thinField(),
@@ -87,11 +94,10 @@ export async function create() {
             },
             !follow && heads.length > 1 && { name: "standby", label: _("Standby hosts"), kind: "checkboxes", options: standbyOptions(heads) },
         ],
-        valid,
         request,
-        check: async values => {
+        check: async (values, isComplete) => {
             const fits = !values.thin && !values.for_guest && parseSize(values.size) > 0 && await checkFit(values);
-            return [fits, valid(values) && await preview(request(values))];
+            return [fits, isComplete && await preview(request(values))];
         },
         command: values => createCommand(placed(values)),
         onDone: values => placed(values).head && attachNew(values.name, values.head),
@@ -197,12 +203,11 @@ export async function failOver(volume) {
             h("p", null, format(
                 _("$0 is fenced immediately. Programs that use the volume there get I/O errors."), volume.head)),
             followersNote(volume),
-            heads.length === 0 && h("p", null, _("No other host with the head role is online.")),
         ],
         fields: () => [heads.length > 0 && {
             name: "head", label: _("New host"), kind: "select", options: headOptions(heads),
         }],
-        valid: ({ head }) => head,
+        blocker: ({ head }) => !head && _("No other host with the head role is online."),
         request: ({ head }) => volumeRequest(volume, "Failover", "", [], { head }),
         command: ({ head }) => ["volume", "failover", volume.name, ...(head ? [head] : [])],
     });
@@ -213,24 +218,20 @@ export const errorNotes = volumes => [...new Set(volumes.flatMap(each => each.er
     .map(text => h("p", { key: text }, icon("bad"), " ", message(text)));
 
 export function remove(volume) {
-    const request = () => volumeRequest(volume, "Delete");
     openDialog({
         title: format(_("Delete volume $0"), volume.name),
         button: _("Delete"),
         dangerous: true,
         values: { confirmation: "" },
         intro: () => [errorNotes([volume]), h("p", null, _("The volume's data and snapshots are deleted permanently."))],
-        fields: () => [{ name: "confirmation", label: format(_("Type $0 to confirm"), volume.name) }],
-        valid: ({ confirmation }) => confirmation === volume.name,
-        request,
-        check: () => preview(request()),
+        fields: values => [confirmationField(volume.name, values)],
+        request: () => volumeRequest(volume, "Delete"),
         command: () => ["volume", "delete", volume.name],
         goTo: () => ["volumes"],
     });
 }
 
 export function grow(volume) {
-    const valid = values => parseSize(values.size) > volume.size_bytes;
     openDialog({
         title: format(_("Grow volume $0"), volume.name),
         button: _("Grow"),
@@ -245,9 +246,8 @@ export function grow(volume) {
                 const added = parseSize(/^\s*\+(.*)/.exec(text)?.[1] ?? "");
                 return added > 0 && /[a-z]/i.test(text) ? exactSize(volume.size_bytes + added) : text.trim();
             },
-            error: sizeError(values.size) ?? (values.size && !valid(values) && _("The new size must be larger.")),
+            error: sizeError(values.size) ?? (parseSize(values.size) <= volume.size_bytes && _("The new size must be larger.")),
         }],
-        valid,
         request: values => volumeRequest(volume, "Grow", "t", [parseSize(values.size)]),
         command: values => ["volume", "grow", volume.name, sizeArgument(values.size)],
     });
@@ -260,8 +260,7 @@ export function rename(volume) {
         values: { name: volume.name },
         intro: () => h("p", null, format(
             _("The device is renamed too. The path $0 does not change."), `/dev/vastsky/by-id/${volume.id}`)),
-        fields: ({ name }) => [{ name: "name", label: _("New name"), error: nameError(name) }],
-        valid: ({ name }) => NAME.test(name) && name !== volume.name,
+        fields: ({ name }) => [{ ...newNameField(name, _("New name")), incomplete: name === volume.name && _("Enter another name.") }],
         request: ({ name }) => volumeRequest(volume, "Rename", "s", [name]),
         command: ({ name }) => ["volume", "rename", volume.name, name || "NEW"],
         success: ({ name }) => format(_("Renamed volume $0 to $1"), volume.name, name),
@@ -280,10 +279,10 @@ export function setLabels(volume) {
         values: { text: volume.labels.join(" ") },
         fields: values => [{
             name: "text", label: _("Labels"), help: _("KEY or KEY=VALUE, separated by spaces."),
-            error: changes(values)[0].some(each => each.includes(",")) &&
+            warning: changes(values)[0].some(each => each.includes(",")) &&
                 _("A comma becomes part of the value. Separate labels with spaces."),
         }],
-        valid: values => changes(values).some(each => each.length > 0),
+        blocker: values => changes(values).flat().length === 0 && _("Nothing has been changed."),
         request: values => volumeRequest(volume, "SetLabels", "asas", changes(values)),
         command: values => {
             const [add, remove] = changes(values);
@@ -304,7 +303,7 @@ export function setRedundancy(volume) {
         current: async () => before = layoutValues(await api.volume(volume.id)),
         intro: () => h("p", null, _("The volume stays online while data is copied in the background.")),
         fields: values => layoutFields(values, { isNew: false }),
-        valid: values => ["layout", values.layout || "copies"].some(name => values[name] !== before[name]),
+        blocker: values => ["layout", values.layout || "copies"].every(name => values[name] === before[name]) && _("Nothing has been changed."),
         request: values => layoutOf(values)
             ? volumeRequest(volume, "SetLayout", "s", [layoutOf(values)], countOptions(values))
             : volumeRequest(volume, "SetCopies", "x", [Number(values.copies)]),
@@ -395,10 +394,9 @@ export function clone(volume, snapshot = "") {
         values: { name: "", size: "" },
         intro: () => h("p", null, _("The clone is usable once its snapshot exists. Its data is copied in the background.")),
         fields: ({ name, size }) => [
-            { name: "name", label: _("Name of the clone"), error: nameError(name) },
-            sizeField(size, _("Leave it empty for the size of the source.")),
+            newNameField(name, _("Name of the clone")),
+            { ...sizeField(size, _("Leave it empty for the size of the source.")), required: false },
         ],
-        valid: ({ name, size }) => NAME.test(name) && !sizeError(size),
         request: ({ name, size }) => volumeRequest(volume, "Clone", "s", [name], { snapshot, size_bytes: size && parseSize(size) }),
         command: ({ name, size }) => ["volume", "clone", source, name || "NEW", ...(size ? ["--size", sizeArgument(size)] : [])],
         goTo: ({ name }) => ["volumes", name],

@@ -193,7 +193,8 @@ class Browser:
         self.wait(f"it no longer shows {text!r}", script, text, css)
 
     def click(self, text: str, css: str = "button, a") -> None:
-        """Clicks the element with this name, or else the first whose name contains it."""
+        """Clicks the element with this name, or else the first whose name contains it. Waits while
+        the page says that its action is refused."""
         self.wait(f"{text!r} can be clicked", _MODAL + _CLICK, text, css)
 
     def await_closed_dialog(self) -> None:
@@ -222,7 +223,8 @@ _MODAL = 'const modal = document.querySelector("dialog[open]") ?? document;'
 # the page is redrawn between them.
 _CLICK = """
     const all = [...modal.querySelectorAll(args[1])].filter(each =>
-        each.checkVisibility() && !each.disabled);
+        each.checkVisibility() &&
+        !each.matches("[disabled], [aria-disabled], [aria-describedby=refusal]"));
     const name = each => (each.getAttribute("aria-label") ?? each.textContent).trim();
     const target = all.find(each => name(each) === args[0]) ??
         all.find(each => name(each).includes(args[0]));

@@ -72,7 +72,7 @@ def test_life_of_a_store(host: SimulatedHost, show: Show) -> None:
     assert_command(page, "objects set add media 128M --weight 0")
     page.click("Add")
     page.find("main tr", "media-set-2Serving")
-    page.find("button:disabled[title*='would accept new files']", "Remove")
+    page.find("button[aria-disabled][title*='would accept new files']", "Remove")
     page.click("Weight: media-set-2")
     page.fill("Weight", "20")
     assert_command(page, "objects set weight media 2 20")

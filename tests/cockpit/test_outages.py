@@ -39,7 +39,7 @@ def test_a_host_and_then_the_manager_fail(host: SimulatedHost, show: Show) -> No
     page.hides("The state of volume web")
     assert "Remove host" not in page.text()
     page.click("Show host")
-    page.find("button:disabled[title*=only]", "Remove")
+    page.find("button[aria-disabled][title*=only]", "Remove")
     for section, name in (("Shares", "docs"), ("Object stores", "media")):
         page.click(section)
         page.find("td", "Degraded")
@@ -56,14 +56,18 @@ def test_refused_actions_are_disabled(host: SimulatedHost, show: Show) -> None:
     host.do(create("web"))
     found = host.do(lambda cluster: cluster.ask(requests.ListVolumes(), views.VolumeList))
     page = show(host).go(f"volumes/{found.volumes[0].id}")
-    page.texts("main button:disabled", ["Scrub", "Share over NFS or SMB"])
+    page.texts("main button[aria-disabled]", ["Scrub", "Share over NFS or SMB"])
     for request in (
         requests.CreateSnapshot(volume="web", name="monday"),
         requests.DeleteVolume(volume="web", when_unused=True),
     ):
         host.do(lambda cluster, request=request: cluster.run_job(request))
-    page.texts("main .actions button:enabled", ["Delete", "Change redundancy", "Clone", "Delete"])
-    page.find("button:disabled[title*='was deleted']", "Create snapshot")
+    offered = ["Delete", "Change redundancy", "Clone", "Delete"]
+    page.texts("main .actions button:not([aria-disabled])", offered)
+    page.find("button[aria-disabled][title*='was deleted']", "Create snapshot").click()
+    page.find("dialog p", "was deleted")
+    page.click("Close")
+    page.await_closed_dialog()
 
 
 def test_failing_and_missing_disks(host: SimulatedHost, show: Show) -> None:

@@ -237,7 +237,7 @@ def test_a_form_does_not_bring_back_a_part_of_a_removed_service(
     page.click("Settings")
     page.field("noatime").click()
     ask(host, requests.StopServing(volume="db"))
-    page.click("Save", css="dialog button")
+    page.find("[type=submit]").click()
     page.find("dialog [role=alert]", "Volume db is no longer served.")
     assert volume(host, "db").service is None
 
