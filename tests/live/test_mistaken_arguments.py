@@ -140,3 +140,19 @@ def test_a_setting_may_need_an_earlier_one_and_a_batch_may_be_retried(session: S
     for _ in range(2):
         done = ctl(session, f"backup delete {names} --yes --idempotency-key again")
         assert done.exit_code == 0, done.stderr
+
+
+@pytest.mark.long
+def test_a_backup_that_is_deleted_by_its_volumes_id_has_its_name(session: Session) -> None:
+    for line in (
+        "backup target add nas /mnt/nas --generate-password",
+        "volume create a 8M",
+        "backup create a",
+    ):
+        assert ctl(session, line).exit_code == 0
+    (backup,) = json.loads(ctl(session, "backup list --json").stdout)["backups"]
+    by_id = backup["name"].replace("a", backup["volume_id"], 1)
+    for _ in range(2):
+        done = ctl(session, f"backup delete {by_id} --yes --idempotency-key again --json")
+        assert done.exit_code == 0, done.stderr
+        assert json.loads(done.stdout)["about"] == backup["name"]

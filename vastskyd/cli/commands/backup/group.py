@@ -54,6 +54,7 @@ from vastskyd.model.cluster.jobs import Job
 from vastskyd.model.cluster.labels import check_labels, selectors
 from vastskyd.model.cluster.records import COPIES_MAX
 from vastskyd.model.errors import NotFoundError
+from vastskyd.model.ids import is_volume_id
 
 _STANDBY_EVERY_S = 300.0
 
@@ -424,4 +425,7 @@ def _validated(client: Client, changes: Changes, target: str | None) -> Batch:
 
 def _was_deleted(client: Client, name: str) -> bool:
     jobs = client.ask(requests.ListJobs(), views.JobList).jobs
-    return any(each.about == name and not each.error_code for each in jobs)
+    volume, _, time = name.partition("@")
+    done = {each.about for each in jobs if not each.error_code}
+    # A job has the volume's name, even if the request had its id.
+    return name in done or (is_volume_id(volume) and any(e.endswith(f"@{time}") for e in done))

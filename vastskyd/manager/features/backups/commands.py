@@ -413,7 +413,12 @@ def _comparable_targets(context: PlanningContext, volume: Volume, name: str) -> 
 def delete_backup(context: PlanningContext, request: requests.DeleteBackup) -> Job:
     selector = backup_selector(request.backup, label=True)
     work = _work(context, Operation.DELETE, selector, request.target)
-    return start_task(context, msgspec.structs.replace(work, alone=request.alone), selector)
+    volume, _, label = selector.partition("@")
+    # The selector may have a volume's id, which means nothing to the reader of the job.
+    last = results_of(context, volume, work.target).last_backup.partition("@")[0]
+    known = selected_volume(context, selector)
+    about = f"{known.name if known else last or volume}@{label}"
+    return start_task(context, msgspec.structs.replace(work, alone=request.alone), about)
 
 
 def _new_names(
