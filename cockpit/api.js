@@ -2,6 +2,7 @@
 
 import { ROOT, call, objectPath } from "./dbus.js";
 
+export const PAGE_MAX = 500;
 const VOLUMES_PER_PAGE = 50;
 const ROWS_PER_PAGE = 200;
 // The manager keeps this many events, and lists this many problems.

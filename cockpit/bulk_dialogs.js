@@ -22,7 +22,8 @@ const countText = count => format(ngettext("$0 volume", "$0 volumes", count), nu
 /** Each action has the button's `text`, the volumes that it `appliesTo(volume, selected)`, and
  * `dialog(volumes)`. That returns a spec for `openDialog` whose `request(values, volume)` is for one
  * volume. If its `jointRequest(values)` returns a request, that is sent instead. A volume for which
- * `comesLast(volume)` is true depends on the others, so its request cannot be checked beforehand. */
+ * `comesLast(volume)` is true depends on the others, so its request cannot be checked beforehand.
+ * If the request for a main volume `includes(follower)`, that follower gets none of its own. */
 export const BULK_ACTIONS = [
     {
         text: _("Attach"),
@@ -38,8 +39,8 @@ export const BULK_ACTIONS = [
     },
     {
         text: _("Detach"),
-        appliesTo: (volume, selected) => volume.head &&
-            (volume.shared || !selected.some(main => main.head && main.name === volume.follows)),
+        appliesTo: volume => volume.head,
+        includes: follower => !follower.shared,
         dialog: volumes => ({
             intro: () => h("p", null, _("A volume that is in use cannot be detached.")),
             request: (_values, volume) => volumeRequest(volume, "Detach"),
@@ -49,6 +50,7 @@ export const BULK_ACTIONS = [
     {
         text: _("Create snapshots"),
         appliesTo: volume => !volume.origin,
+        includes: () => true,
         dialog: volumes => ({
             values: { name: "", atomic: false },
             fields: values => [snapshots.nameField(values), {
@@ -107,8 +109,10 @@ export const BULK_ACTIONS = [
 
 /** Opens the action's dialog. Volumes on which it succeeds are removed from the set `selection`. */
 export async function openBulkDialog(action, selected, selection) {
-    const volumes = selected.filter(volume => action.appliesTo(volume, selected));
-    const skipped = selected.filter(volume => !volumes.includes(volume));
+    const applicable = selected.filter(volume => action.appliesTo(volume, selected));
+    const included = applicable.filter(volume => names(applicable).includes(volume.follows) && action.includes?.(volume));
+    const volumes = applicable.filter(volume => !included.includes(volume));
+    const skipped = selected.filter(volume => !applicable.includes(volume));
     const spec = await action.dialog(volumes);
     const last = volumes.filter(volume => spec.comesLast?.(volume));
     const first = volumes.filter(volume => !last.includes(volume));
@@ -138,6 +142,7 @@ export async function openBulkDialog(action, selected, selection) {
         dangerous: action.dangerous,
         intro: () => [
             h("p", null, h("strong", null, names(volumes).join(", "))),
+            included.length > 0 && h("p", null, format(_("Followers are included: $0"), names(included).join(", "))),
             skipped.length > 0 && h("p", { class: "note" },
                 format(_("Skipped, because the action does not apply: $0"), names(skipped).join(", "))),
             spec.intro?.(),
@@ -146,7 +151,7 @@ export async function openBulkDialog(action, selected, selection) {
         submit: async (values, key, run) => {
             if (joint(values)) {
                 await run(joint(values), key);
-                volumes.forEach(volume => selection.delete(volume.id));
+                applicable.forEach(volume => selection.delete(volume.id));
                 return null;
             }
             const all = requests(values);
@@ -155,7 +160,7 @@ export async function openBulkDialog(action, selected, selection) {
             const accepted = all.filter(each => !kept.some(({ request }) => request === each));
             const failures = await executeAll(accepted, each => `${key}:${each.volume.id}`, { title, isPart: kept.length > 0 });
             failures.push(...kept);
-            volumes.forEach(volume => selection.delete(volume.id));
+            applicable.forEach(volume => selection.delete(volume.id));
             failures.forEach(({ request }) => selection.add(request.volume.id));
             return failures.length > 0 && failureList(_("Failed for $0 of $1:"), failures, volumes.length);
         },

@@ -21,7 +21,7 @@ const _ = cockpit.gettext;
  */
 export const allFields = fields => fields.filter(Boolean).flatMap(each => each.fields ?? each);
 
-const REQUIRED = { checkbox: _("Select this to continue."), checkboxes: _("Select at least one.") };
+const REQUIRED = { checkbox: _("Select this to continue."), checkboxes: _("Select at least one."), select: _("Choose one.") };
 
 const isBlank = value => !value || String(value).trim() === "";
 
@@ -47,7 +47,8 @@ export function fieldView(field, form) {
     const refusal = !fault && form.refusal?.name === name && form.refusal.view;
     const text = fault || warning || help;
     const helpId = refusal ? refusal.attributes.id : text ? `${id}-help` : null;
-    const below = refusal || (text && h("p", { id: helpId, class: fault || warning ? "invalid" : "note" }, text));
+    const below = refusal || (text && h("p", { id: helpId, class: fault || warning ? "invalid" : "note" },
+        text, fault && !field.error && help && h("span", { class: "note" }, " ", help)));
     const invalid = { "aria-invalid": fault || refusal ? "true" : null };
     const common = { id, "aria-describedby": helpId, ...invalid };
     if (content)

@@ -6,7 +6,7 @@ import { h } from "./dom.js";
 import { format, repeatOption, splitList } from "./format.js";
 import { send } from "./jobs.js";
 import { remarksView } from "./remarks.js";
-import { whileServed } from "./service_card.js";
+import { whileServed } from "./service_dialogs.js";
 import { refresh } from "./store.js";
 import { volumeRequest } from "./volume_dialogs.js";
 

@@ -15,6 +15,7 @@ import * as objects from "./object_pages.js";
 import * as overview from "./overview_page.js";
 import * as policies from "./policy_page.js";
 import { cancelSearch } from "./search.js";
+import * as services from "./service_page.js";
 import * as settings from "./settings_page.js";
 import * as shares from "./share_pages.js";
 import { takeOverButton } from "./standby_manager.js";
@@ -30,6 +31,7 @@ const _ = cockpit.gettext;
 const SECTIONS = new Map([
     ["", { title: _("Overview"), list: overview }],
     ["volumes", { title: _("Volumes"), list: volumeList, detail: volume }],
+    ["services", { title: _("Services"), list: services }],
     ["shares", {
         title: _("Shares"),
         list: { load: shares.loadList, view: shares.viewList }, detail: { load: shares.loadOne, view: shares.viewOne },
@@ -128,8 +130,18 @@ const daemonDown = error => banner("bad", _("vastskyd is not responding on this 
 function clusterError(error) {
     const isUnreachable = error.code === "Unreachable";
     return banner("bad", isUnreachable ? _("The manager is unreachable") : _("The page could not be loaded"),
-        errorText(error), isUnreachable && h("p", null, _("Volumes stay attached.")),
+        errorText(error), isUnreachable && outageNote(store.host),
         h("p", { class: "actions" }, isUnreachable && takeOverButton(store.host), settings.supportBundleButton()));
+}
+
+function outageNote(host) {
+    const stalled = host?.volumes.filter(each => each.state === "stalled").map(each => each.name) ?? [];
+    return [
+        h("p", null, host?.node && host.node === host.standby_manager
+            ? _("Volumes stay attached. If the manager's host is down, their writes are blocked until it returns or this host takes over.")
+            : _("Volumes stay attached.")),
+        stalled.length > 0 && h("p", null, h("strong", null, format(_("$0: $1"), _("Writes blocked"), stalled.join(", ")))),
+    ];
 }
 
 const staleView = view => [

@@ -13,13 +13,13 @@ import { jobsCard } from "./job_list.js";
 import { storePartState, storeState } from "./labels.js";
 import * as access from "./object_access_dialogs.js";
 import * as dialogs from "./object_dialogs.js";
-import { failOverButton } from "./service_failover.js";
+import { failOverButton } from "./service_moves.js";
 import { redraw } from "./store.js";
 import { pageSortNote, sortedTable, table } from "./table.js";
 
 const _ = cockpit.gettext;
 
-export const storeLink = name => link(["objects", name], {}, name);
+export const storeLink = (name, text = null) => link(["objects", name], {}, text ?? name);
 
 const stateCell = (state, text) => h("div", null, badge(state), text && h("div", { class: "note" }, message(text)));
 

@@ -136,7 +136,7 @@ function servedTile(counts) {
         ({ label, kind, value: counts[state], text: number(counts[state]) }));
     const total = parts.reduce((sum, part) => sum + part.value, 0);
     const title = _("Served volumes");
-    return total > 0 && tile(title, link(["volumes"], { show: "served" }, title), number(total), parts, icon);
+    return total > 0 && tile(title, link(["services"], {}, title), number(total), parts, icon);
 }
 
 /** The state of each schedule or result, and of each volume that has neither. */

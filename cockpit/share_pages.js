@@ -12,7 +12,7 @@ import { eventsCard, loadRecentEvents } from "./events_page.js";
 import { format, number, shellQuote, size } from "./format.js";
 import { jobsCard } from "./job_list.js";
 import { shareState } from "./labels.js";
-import { failOverButton } from "./service_failover.js";
+import { failOverButton, moveButton } from "./service_moves.js";
 import * as dialogs from "./share_dialogs.js";
 import { pageSortNote, sortedTable } from "./table.js";
 
@@ -70,6 +70,7 @@ function summaryCard(share) {
     const [state, kind] = shareState(share);
     const actions = [
         failOverButton(share, share.name),
+        moveButton(share, share.name),
         button(_("Settings"), withErrorReport(() => dialogs.configure(share))),
         button(_("Delete"), () => dialogs.remove(share), { kind: "danger" }),
     ];

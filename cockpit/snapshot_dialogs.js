@@ -33,19 +33,21 @@ export function create(volume) {
     });
 }
 
-/** A dialog without fields. `title` and `success` have $0 for the snapshot. A `dangerous` one affects followers. */
+export const isInGroup = ({ follows, followers }) => Boolean(follows) || followers?.length > 0;
+
+/** `title` and `success` have $0 for the snapshot. A `dangerous` dialog affects followers, unless its field `alone` is set. */
 function confirm(volume, name, { title, intro, member, command, success, ...rest }) {
-    const request = () => volumeRequest(volume, member, "s", [name]);
+    const request = ({ alone }) => volumeRequest(volume, member, "s", [name], { alone });
     openDialog({
         title: format(title, fullName(volume, name)),
         intro: () => h("p", null, intro),
         request,
-        check: async () => {
-            const remarks = await dryRun(request());
+        check: async values => {
+            const remarks = await dryRun(request(values));
             // A leader of the previous release names no objects.
-            return [rest.dangerous && remarks.planned.length === 0 && followersNote(volume), remarksView(remarks)];
+            return [rest.dangerous && !values.alone && remarks.planned.length === 0 && followersNote(volume), remarksView(remarks)];
         },
-        command: () => [...command, fullName(volume, name)],
+        command: ({ alone }) => [...command, fullName(volume, name), ...(alone ? ["--alone"] : [])],
         success: () => success && format(success, fullName(volume, name)),
         ...rest,
     });
@@ -66,6 +68,11 @@ export const rollBack = (volume, name) => confirm(volume, name, {
     button: _("Roll back"),
     dangerous: true,
     intro: _("The volume's contents are replaced by the snapshot. The current contents are saved as a new snapshot."),
+    values: { alone: false },
+    fields: () => [isInGroup(volume) && {
+        name: "alone", label: _("Roll back only this volume"), kind: "checkbox",
+        help: _("The other volumes of its group keep their contents, which may no longer match."),
+    }],
     member: "Rollback",
     command: ["snapshot", "rollback"],
     success: _("Rolled back to $0"),

@@ -38,20 +38,22 @@ const PLACEHOLDERS = ["NAME", "NODE", "DISK"];
 function suggestedCommand(problem) {
     if (["disk-failed", "disk-missing", "disk-failing"].includes(problem.kind))
         return ["disk retire", problem.subject];
-    if (problem.canFailOver)
-        return ["volume failover", problem.about];
+    if (problem.kind === "volume-unknown")
+        return problem.failOver ? ["volume failover", problem.failOver] : [];
     if (problem.kind === "node-unreachable" && problem.rebuild_start && secondsUntil(problem.rebuild_start) > 0)
         return ["node fail", problem.subject];
     return COMMAND.exec(`${problem.hint} ${problem.message}`)?.slice(1) ?? [];
 }
 
-/** Sets `canFailOver` for the volumes whose host is unreachable, if another one could take them. */
+/** For each volume whose host is unreachable, sets `failOver` to the volume that another host could take.
+ * A follower fails over only with its main volume. */
 export async function findFailovers(problems) {
     const unknown = problems.filter(each => each.kind === "volume-unknown");
     const heads = unknown.length ? (await volumes.listHeads()).filter(volumes.isOnline) : [];
     for (const problem of heads.length ? unknown : []) {
         const volume = await api.volume(problem.subject).catch(() => null); // deleted meanwhile
-        problem.canFailOver = Boolean(volume?.head) && heads.every(each => each.id !== volume.head);
+        if (volume?.head && heads.every(each => each.id !== volume.head))
+            problem.failOver = volume.follows || volume.name;
     }
 }
 

@@ -142,8 +142,8 @@ export async function listHeads() {
 
 export const isOnline = node => node.state === "online";
 
-export const headOptions = heads => heads.map(node => [
-    node.id, node.state === "online" ? node.id : format(_("$0 (unreachable)"), node.id)]);
+export const headOptions = heads => heads.map(node => [node.id,
+    node.maintenance ? format(_("$0 (in maintenance)"), node.id) : isOnline(node) ? node.id : format(_("$0 (unreachable)"), node.id)]);
 
 export const standbyOptions = heads => [...headOptions(heads), ["any", _("Any suitable host")]];
 
@@ -191,23 +191,33 @@ export function detach(volume) {
     });
 }
 
-export async function failOver(volume) {
+/** The part of a dialog that chooses the volume's next head. It never proposes one in maintenance. */
+export async function newHeadForm(volume) {
     const heads = (await listHeads()).filter(each => each.id !== volume.head && isOnline(each));
-    const standby = volume.standby.find(name => heads.some(each => each.id === name));
+    const ready = heads.filter(each => !each.maintenance).map(each => each.id);
+    const head = volume.standby.find(name => ready.includes(name)) ?? ready[0] ?? "";
+    return {
+        values: { head },
+        fields: () => [{
+            name: "head", label: _("New host"), kind: "select", required: true,
+            options: [...head ? [] : [["", _("Choose…")]], ...headOptions(heads)],
+            error: heads.length === 0 && _("No other host with the head role is online."),
+        }],
+    };
+}
+
+export async function failOver(volume) {
     openDialog({
+        ...await newHeadForm(volume),
         title: format(_("Fail over volume $0"), volume.name),
         button: _("Fail over"),
         dangerous: true,
-        values: { head: standby ?? heads[0]?.id ?? "" },
         intro: () => [
             h("p", null, format(
                 _("$0 is fenced immediately. Programs that use the volume there get I/O errors."), volume.head)),
             followersNote(volume),
+            volume.service?.state === "serving" && h("p", null, _("The service is running. Move stops it cleanly instead.")),
         ],
-        fields: () => [heads.length > 0 && {
-            name: "head", label: _("New host"), kind: "select", options: headOptions(heads),
-        }],
-        blocker: ({ head }) => !head && _("No other host with the head role is online."),
         request: ({ head }) => volumeRequest(volume, "Failover", "", [], { head }),
         command: ({ head }) => ["volume", "failover", volume.name, ...(head ? [head] : [])],
     });

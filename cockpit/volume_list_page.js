@@ -7,7 +7,7 @@ import { withErrorReport } from "./dialog.js";
 import { h } from "./dom.js";
 import { format, number, size } from "./format.js";
 import { groupNote } from "./groups.js";
-import { attachmentState, serviceState, volumeHealth } from "./labels.js";
+import { attachmentState, volumeHealth } from "./labels.js";
 import { redundancyText } from "./layouts.js";
 import { loadColumns } from "./load.js";
 import { searchBar } from "./search.js";
@@ -17,7 +17,6 @@ import * as dialogs from "./volume_dialogs.js";
 const _ = cockpit.gettext;
 
 const PATH = ["volumes"];
-const MAX_SORTED_HERE = 500;
 
 export const attachedTo = volume => volume.origin?.backup ? _("Standby volume") :
     volume.head && [hostLink(volume.head), attachmentState(volume) && note(" ", attachmentState(volume))];
@@ -54,18 +53,6 @@ export const VOLUME_COLUMNS = [
     { title: _("Created"), sort: "created", importance: "minor", cell: volume => volume.created > 0 && time(volume.created) },
 ];
 
-const SERVICE_COLUMNS = [
-    ...VOLUME_COLUMNS.filter(column => ["name", "health", "head"].includes(column.sort)),
-    { title: _("Standby hosts"), importance: "minor", cell: volume => volume.standby.filter(each => each !== volume.head).join(", ") },
-    { title: _("Floating IP address"), cell: volume => volume.service.address },
-    { title: _("State"), cell: volume => badge(serviceState(volume.service)) },
-    {
-        title: _("Restarts in the last hour"), numeric: true,
-        cell: ({ service }) => service.restarts === undefined ? note(_("Unknown")) : number(service.restarts),
-    },
-    { title: _("Services"), cell: volume => volume.service.units.map(each => h("div", { key: each }, each)) },
-];
-
 // The ids of the selected volumes. It never includes a volume that is not visible.
 const selection = new Set();
 
@@ -73,7 +60,7 @@ const sortColumn = options => VOLUME_COLUMNS.find(column => column.sort === opti
 
 export function load(options) {
     const column = sortColumn(options);
-    return api.volumes({ ...options, ...(column?.sortBy ? { sort: "", limit: MAX_SORTED_HERE } : { sort: column?.sort }) });
+    return api.volumes({ ...options, ...(column?.sortBy ? { sort: "", limit: api.PAGE_MAX } : { sort: column?.sort }) });
 }
 
 export function leave() {
@@ -87,7 +74,6 @@ export function view({ volumes, next, counts }, options) {
     }
     const sortBy = sortColumn(options)?.sortBy;
     const descending = options.order === "descending";
-    const columns = options.show === "served" && volumes.every(volume => volume.service) ? SERVICE_COLUMNS : VOLUME_COLUMNS;
     const isFiltered = options.match || options.show || options.head || options.after;
     return card(_("Volumes"), { actions: button(_("Create volume"), withErrorReport(dialogs.create), { kind: "primary" }) },
         filters(options, counts),
@@ -99,7 +85,7 @@ export function view({ volumes, next, counts }, options) {
             : [
                 bulkActions(volumes.filter(volume => selection.has(volume.id))),
                 h("div", { class: "wide", key: "table" }, table({
-                    label: _("Volumes"), columns, rows: sortRows(volumes, sortBy, descending),
+                    label: _("Volumes"), columns: VOLUME_COLUMNS, rows: sortRows(volumes, sortBy, descending),
                     key: volume => volume.id, selection, sorting: sortColumn(options)?.sort ? { sort: options.sort, descending } : {},
                     onSort: chosen => cockpit.location.go(PATH,
                         api.compact({ ...options, after: "", sort: chosen.sort, order: chosen.descending && "descending" })),
@@ -113,7 +99,6 @@ function filters(options, counts) {
     const tabs = [
         ["", _("All"), counts.all], ["unhealthy", _("Unhealthy"), counts.unwell],
         ["attached", _("Attached"), counts.attached], ["detached", _("Detached"), counts.detached],
-        ...counts.served > 0 || options.show === "served" ? [["served", _("Served"), counts.served]] : [],
     ];
     return searchBar(options,
         filterTabs(PATH, options, "show", tabs.map(([show, text, count]) => [show, text, " ", note(number(count))])));

@@ -19,6 +19,7 @@ import { redundancyText, toleranceText } from "./layouts.js";
 import { setLocalCopy, setVolumeClass } from "./placement_dialogs.js";
 import { MAX_CHECKED } from "./refusals.js";
 import { serviceCard, serviceProblem, serviceProperties } from "./service_card.js";
+import { move } from "./service_moves.js";
 import { onAnyHead, sharingCard } from "./shared_volumes.js";
 import * as snapshotDialogs from "./snapshot_dialogs.js";
 import { startSampling, statisticsOf, stopSampling } from "./statistics.js";
@@ -151,6 +152,8 @@ function actions(volume) {
         volume.head
             ? [
                 button(_("Detach"), () => dialogs.detach(volume), { needs: request(volume, "Detach") }),
+                volume.service && button(_("Move"), withErrorReport(() => move(volume)),
+                    onAnyHead(volume, [volume.head], head => request(volume, "Move", "s", [head]))),
                 button(_("Fail over"), withErrorReport(() => dialogs.failOver(volume)),
                     onAnyHead(volume, [volume.head], head => request(volume, "Failover", "", [], { head }))),
             ]
@@ -295,7 +298,7 @@ function snapshotActions(volume, { name, device, pending }) {
                 ? action(_("Detach"), snapshotDialogs.detach, call("DetachSnapshot"))
                 : action(_("Attach"), snapshotDialogs.attach, call("AttachSnapshot"), { blocker: !volume.head && _("Attach the volume first") }),
             action(_("Clone"), dialogs.clone, cloneRequest(volume, name)),
-            action(_("Roll back"), snapshotDialogs.rollBack, call("Rollback"),
+            action(_("Roll back"), snapshotDialogs.rollBack, request(volume, "Rollback", "s", [name], { alone: snapshotDialogs.isInGroup(volume) }),
                 { blocker: protectionBlocker(volume) || (volume.head && _("Detach the volume first")) }),
         ],
         action(_("Delete"), snapshotDialogs.remove, call("DeleteSnapshot"),

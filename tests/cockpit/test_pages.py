@@ -23,7 +23,7 @@ SHOWN = "<img src=x onerror=pwned=1>"
 ENUMS = {"state", "health", "kind", "severity", "condition", "attachment", "layout", "transport"}
 PAGES = ("", "volumes", "disks", "hosts", "jobs", "events")
 DETAIL_PAGES = ("volumes/data", "disks/d1", "hosts/m1")
-SERVICE_PAGES = ("shares", "objects", "backups")
+SERVICE_PAGES = ("services", "shares", "objects", "backups")
 SERVICE_DETAILS = ("shares/data", "objects/media", "backups/nas", "volumes/db")
 
 
@@ -394,6 +394,7 @@ def test_accessibility_rules_of_shares_stores_and_backups(show: Show) -> None:
     cluster.volumes = (MOUNTED,)
     page = show(cluster).go()
     dialogs = {
+        "services": ("Set up a service", "Move"),
         "shares": ("Create share",),
         "backups": ("Add target", "Add schedule", "Back up now"),
         "shares/data": ("Settings", "Add user", "Delete"),

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from tests.cockpit.browser import Browser
 from tests.cockpit.commands import assert_command
 from tests.cockpit.conftest import Show
-from tests.cockpit.flow_fixtures import MORE, create
+from tests.cockpit.flow_fixtures import MORE, ask, create, volume
 from vastskyd.dbus import interface_types
 from vastskyd.manager import service
 from vastskyd.manager.features.backups import listing
@@ -23,19 +23,6 @@ NAS = requests.AddBackupTarget(name="nas", url="/mnt/nas", password="secret")
 FOLLOW = requests.SetFollow(volume="wal", main="db")
 PLANNED = "dialog .planned li"
 IQN = "iqn.2026-01.org.example:a"
-
-
-def ask(host: SimulatedHost, *changes: requests.ChangeRequest) -> None:
-    for each in changes:
-        if isinstance(each, requests.JobRequest):
-            host.do(lambda cluster, each=each: cluster.run_job(each))
-        else:
-            host.do(lambda cluster, each=each: cluster.ask(each, Record))
-
-
-def volume(host: SimulatedHost, name: str) -> views.VolumeView:
-    request = requests.ListVolumes(volume=name)
-    return host.do(lambda cluster: cluster.ask(request, views.VolumeList)).volumes[0]
 
 
 def group_with_snapshot(host: SimulatedHost) -> None:
@@ -89,6 +76,8 @@ def test_backup_dialogs_name_the_group(host: SimulatedHost, show: Show) -> None:
     page.texts(PLANNED, [f"Delete backup {name}", f"Delete backup {name.replace('db', 'wal')}"])
     page.click("Delete")
     page.find(".notification", "is deleted from nas, with its follower wal")
+    page.click("Jobs")
+    page.find("tbody th", f"Deleting backup data of {name}")
 
 
 def test_other_damage_on_the_target_prevents_no_restore(

@@ -41,7 +41,7 @@ def test_from_the_set_up_to_a_takeover(two: SimulatedHost, show: Show) -> None:
     page.find("td", "fence_apc (untested)")
 
     two.do(lambda cluster: hardware.execute(cluster, ["poweroff", "host1"]))
-    page.shows("The manager is unreachable")
+    page.shows("The manager is unreachable", "writes are blocked until it returns or this host")
     page.click("Take over")
     page.shows("host1 last answered at", "Volumes at risk: web.", "Has host1 been off since then?")
     assert_command(page, "cluster take-over")
