@@ -52,6 +52,7 @@ const LEG_STATES = {
 export const SERVICE_STATES = {
     serving: [_("Serving"), "good"],
     starting: [_("Starting"), "busy"],
+    paused: [_("Paused"), "warning"],
     stopped: [_("Stopped"), "plain"],
     stalled: [_("Writes blocked"), "bad"],
     failed: [_("Failed"), "bad"],

@@ -4,9 +4,9 @@ import { badge, banner, button, card, message, properties, time } from "./compon
 import { withErrorReport } from "./dialog.js";
 import { h } from "./dom.js";
 import { number } from "./format.js";
-import { serviceState } from "./labels.js";
+import { SERVICE_STATES, serviceState } from "./labels.js";
 import { storeLink } from "./object_pages.js";
-import { configure, stop } from "./service_dialogs.js";
+import { configure, pauseButton, stop } from "./service_dialogs.js";
 import { adopt } from "./share_dialogs.js";
 import { shareLink } from "./share_pages.js";
 import { volumeRequest } from "./volume_dialogs.js";
@@ -15,9 +15,14 @@ const _ = cockpit.gettext;
 
 const STORE_PART = /-(index|set-\d+)$/;
 
+/** A paused service may also be failed, stopped or unknown. */
+export const serviceBadges = service => [
+    badge(serviceState(service)), service.paused && service.state !== "paused" && h("div", null, badge(SERVICE_STATES.paused)),
+];
+
 /** The properties that all kinds of services have. */
 export const serviceProperties = ({ service }) => service ? [
-    [_("State"), badge(serviceState(service))],
+    [_("State"), serviceBadges(service)],
     [_("Clients"), (service.address || service.kind === "iscsi") && number(service.clients)],
     [_("Waiting for"), service.pending_unit],
     [_("Restarts in the last hour"), service.restarts > 0 && number(service.restarts)],
@@ -47,6 +52,7 @@ export function serviceCard(volume) {
     const title = { share: _("Share"), store: _("Object store") }[service.kind] ?? _("Mounted services");
     const owner = ownerLink(volume);
     const actions = !owner && [
+        pauseButton(volume),
         button(_("Settings"), () => configure(volume)),
         button(_("Stop services"), () => stop(volume), { kind: "danger", needs: volumeRequest(volume, "StopServing") }),
     ];

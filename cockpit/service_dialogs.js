@@ -1,6 +1,7 @@
-// Dialogs that set up, change and stop the services of a mounted volume.
+// Dialogs that set up, change, pause and stop the services of a mounted volume.
 
 import * as api from "./api.js";
+import { rowButton } from "./components.js";
 import { ApiError } from "./dbus.js";
 import { openDialog } from "./dialog.js";
 import { h } from "./dom.js";
@@ -108,6 +109,31 @@ const mountArguments = ({ units, no_units, address, no_address, host_network, mo
     host_network && "--host-network", host_network === false && "--no-host-network",
     mount_point !== undefined && ["--mount-point", mount_point], mount_options !== undefined && ["--mount-options", mount_options],
 ].filter(Boolean).flat();
+
+export const pauseButton = volume => volume.service.units.length > 0 && (volume.service.paused
+    ? rowButton(_("Resume"), volume.name, () => resume(volume), { kind: "primary" })
+    : rowButton(_("Pause"), volume.name, () => pause(volume)));
+
+const pause = volume => openDialog({
+    title: format(_("Pause service $0"), volume.name),
+    button: _("Pause"),
+    intro: () => [
+        h("p", null, _("The units keep running, but are no longer restarted. Once the state is Paused, you can stop, upgrade and start them yourself.")),
+        h("p", null, _("A paused service cannot be moved. If its host fails, the volume and the address fail over, but no unit is started.")),
+    ],
+    request: () => volumeRequest(volume, "SetPaused", "b", [true]),
+    command: () => ["volume", "serve", volume.name, "--pause"],
+    success: () => format(_("Pausing service $0"), volume.name),
+});
+
+export const resume = volume => openDialog({
+    title: format(_("Resume service $0"), volume.name),
+    button: _("Resume"),
+    intro: () => h("p", null, _("Units that are not running are started, and all are watched again. None is restarted.")),
+    request: () => volumeRequest(volume, "SetPaused", "b", [false]),
+    command: () => ["volume", "serve", volume.name, "--resume"],
+    success: () => format(_("Resuming service $0"), volume.name),
+});
 
 export function stop(volume) {
     openDialog({

@@ -16,7 +16,7 @@ export const failOverButton = ({ head, state }, volume) => Boolean(head) && DOWN
     rowButton(_("Fail over"), volume, withErrorReport(async () => failOver(await api.volume(volume))), { kind: "primary" });
 
 /** Only a failover takes a service from a host that is unreachable. */
-export const moveButton = ({ head, state }, volume) => Boolean(head) && state !== "unknown" &&
+export const moveButton = ({ head, state, paused }, volume) => Boolean(head) && state !== "unknown" && !paused &&
     rowButton(_("Move"), volume, withErrorReport(async () => move(await api.volume(volume))));
 
 export async function move(volume) {
@@ -26,6 +26,7 @@ export async function move(volume) {
         button: _("Move"),
         intro: () => [
             h("p", null, format(_("The service stops cleanly on $0, and starts on the new host. Clients wait meanwhile."), volume.head)),
+            volume.home && h("p", null, _("The new host becomes its home.")),
             followersNote(volume),
         ],
         request: ({ head }) => volumeRequest(volume, "Move", "s", [head]),

@@ -1,14 +1,15 @@
 // The Services page: what runs on which host, and the actions that move it. A group is one row.
 
 import * as api from "./api.js";
-import { badge, button, card, commaList, hostLink, message, note, pager, rowButton, standbyLink, volumeLink } from "./components.js";
+import { button, card, commaList, hostLink, icon, message, note, pager, rowButton, standbyLink, volumeLink } from "./components.js";
 import { withErrorReport } from "./dialog.js";
 import { h } from "./dom.js";
 import { format, number } from "./format.js";
 import { serviceState } from "./labels.js";
 import { matches, searchBar } from "./search.js";
-import { ownerLink } from "./service_card.js";
-import { setUp } from "./service_dialogs.js";
+import { ownerLink, serviceBadges } from "./service_card.js";
+import { pauseButton, setUp } from "./service_dialogs.js";
+import { isAway, lastMove, moveAllHomeButton, moveHomeButton, returnNote, setFailback } from "./service_homes.js";
 import { failOverButton, moveButton } from "./service_moves.js";
 import { sortedTable } from "./table.js";
 import { attach } from "./volume_dialogs.js";
@@ -36,23 +37,32 @@ const lines = texts => texts.length > 0 && h("div", null, texts.map(each => h("d
 const below = (...children) => h("div", { class: "note" }, children);
 
 const searchText = row => [
-    row.name, ...row.followers ?? [], kind(row), row.head, serviceState(row.service)[0], ...addresses(row), ...units(row),
+    row.name, ...row.followers ?? [], kind(row), row.head, row.home, row.move_cause, serviceState(row.service)[0], ...addresses(row), ...units(row),
     ...row.members.map(each => each.service.mount_point),
 ].join("\n");
 
 const stateCell = ({ name, service, members }) => h("div", null,
-    badge(serviceState(service)),
+    serviceBadges(service),
     members.map(each => each.service.problem && below(each.name !== name && `${each.name}: `, message(each.service.problem))),
     service.restarts > 0 && below(format(_("$0: $1"), _("Restarts in the last hour"), number(service.restarts))));
+
+const hostCell = row => h("div", null, attachedTo(row) || note(_("Not attached")), lastMove(row) && below(lastMove(row)));
+
+const homeCell = row => row.home && h("div", null,
+    hostLink(row.home),
+    below(rowButton(row.failback ? _("Failback on") : _("Failback off"), row.name, () => setFailback(row), { kind: "link" })),
+    isAway(row) && below(icon("info"), " ", _("Away"), returnNote(row) && [": ", message(returnNote(row))]));
 
 function standbyCell({ standby, head }) {
     const others = standby.filter(each => each !== head);
     return others.length > 0 ? commaList(others.map(standbyLink)) : note(_("None"));
 }
 
-const actions = row => !row.follows && h("div", { class: "actions" }, row.head
-    ? [failOverButton({ ...row.service, head: row.head }, row.name), moveButton({ ...row.service, head: row.head }, row.name)]
-    : rowButton(_("Attach"), row.name, withErrorReport(() => attach(row))));
+const actions = row => !row.follows && h("div", { class: "actions" },
+    row.head
+        ? [moveHomeButton(row), [failOverButton, moveButton].map(each => each({ ...row.service, head: row.head }, row.name))]
+        : rowButton(_("Attach"), row.name, withErrorReport(() => attach(row))),
+    pauseButton(row));
 
 const COLUMNS = [
     {
@@ -62,7 +72,8 @@ const COLUMNS = [
                 row.follows && [", ", _("Follows"), " ", volumeLink(row.follows)])),
     },
     { title: _("State"), sortBy: row => serviceState(row.service)[0], cell: stateCell },
-    { title: _("Host"), sortBy: row => row.head, cell: row => attachedTo(row) || note(_("Not attached")) },
+    { title: _("Host"), sortBy: row => row.head, cell: hostCell },
+    { title: _("Home"), sortBy: row => row.home ?? "", cell: homeCell },
     { title: _("Standby hosts"), importance: "minor", cell: standbyCell },
     { title: _("Address"), sortBy: row => addresses(row)[0] ?? "", cell: row => lines(addresses(row)) },
     { title: _("Units"), cell: row => lines(units(row)) },
@@ -72,7 +83,8 @@ const COLUMNS = [
 export function view({ volumes, next }, options) {
     const all = groups(volumes.filter(volume => volume.service));
     const rows = all.filter(row => matches(searchText(row), options));
-    return card(_("Services"), { actions: button(_("Set up a service"), withErrorReport(setUp), { kind: "primary" }) },
+    const buttons = [moveAllHomeButton(rows), button(_("Set up a service"), withErrorReport(setUp), { kind: "primary" })];
+    return card(_("Services"), { actions: buttons },
         all.length === 0
             ? h("p", null, _("No services yet. A service is a mounted volume with systemd units and an address, which fail over together."))
             : [

@@ -9,6 +9,7 @@ import * as disks from "./disk_dialogs.js";
 import { format, secondsUntil } from "./format.js";
 import * as hosts from "./host_dialogs.js";
 import { refusalOf } from "./refusals.js";
+import { resume } from "./service_dialogs.js";
 import * as volumes from "./volume_dialogs.js";
 
 const _ = cockpit.gettext;
@@ -24,6 +25,7 @@ const ACTIONS = {
     "volume detach": [_("Detach volume $0"), api.volume, volumes.detach],
     "volume failover": [_("Fail over volume $0"), api.volume, volumes.failOver],
     "volume grow": [_("Grow volume $0"), api.volume, volumes.grow],
+    "volume serve --resume": [_("Resume service $0"), api.volume, resume],
     "volume set": [_("Change the redundancy of volume $0"), api.volume, volumes.setRedundancy],
 };
 /** The calls of the actions whose dialogs have no choice that could avoid a refusal. */
@@ -38,6 +40,8 @@ const PLACEHOLDERS = ["NAME", "NODE", "DISK"];
 function suggestedCommand(problem) {
     if (["disk-failed", "disk-missing", "disk-failing"].includes(problem.kind))
         return ["disk retire", problem.subject];
+    if (problem.kind === "service-paused")
+        return ["volume serve --resume", problem.about];
     if (problem.kind === "volume-unknown")
         return problem.failOver ? ["volume failover", problem.failOver] : [];
     if (problem.kind === "node-unreachable" && problem.rebuild_start && secondsUntil(problem.rebuild_start) > 0)

@@ -19,6 +19,7 @@ import { redundancyText, toleranceText } from "./layouts.js";
 import { setLocalCopy, setVolumeClass } from "./placement_dialogs.js";
 import { MAX_CHECKED } from "./refusals.js";
 import { serviceCard, serviceProblem, serviceProperties } from "./service_card.js";
+import { homeCard } from "./service_homes.js";
 import { move } from "./service_moves.js";
 import { onAnyHead, sharingCard } from "./shared_volumes.js";
 import * as snapshotDialogs from "./snapshot_dialogs.js";
@@ -53,12 +54,14 @@ export function view({ volume, jobs, events }) {
         summaryCard(volume),
         lostCard(volume),
         jobsCard(jobs),
+        volume.service && accessCards(volume),
+        homeCard(volume),
         volume.device && performanceCard(volume),
         legsCard(volume),
         volume.journals?.length > 0 && card(_("Write journals"), { key: "journals" }, legsTable(_("Write journals"), volume.journals)),
         snapshotsCard(volume),
         volume.backups && !volume.deleting && backupsCard(volume),
-        accessCards(volume),
+        !volume.service && accessCards(volume),
         eventsCard(events),
     ];
 }
@@ -152,7 +155,7 @@ function actions(volume) {
         volume.head
             ? [
                 button(_("Detach"), () => dialogs.detach(volume), { needs: request(volume, "Detach") }),
-                volume.service && button(_("Move"), withErrorReport(() => move(volume)),
+                (volume.service || volume.home) && button(_("Move"), withErrorReport(() => move(volume)),
                     onAnyHead(volume, [volume.head], head => request(volume, "Move", "s", [head]))),
                 button(_("Fail over"), withErrorReport(() => dialogs.failOver(volume)),
                     onAnyHead(volume, [volume.head], head => request(volume, "Failover", "", [], { head }))),

@@ -197,6 +197,14 @@ class Browser:
         the page says that its action is refused."""
         self.wait(f"{text!r} can be clicked", _MODAL + _CLICK, text, css)
 
+    def click_blocked(self, name: str) -> None:
+        """Clicks the button with this name once the page says that its action is not possible."""
+        script = """const target = [...document.querySelectorAll("[aria-disabled]:enabled")].find(
+                each => (each.ariaLabel ?? each.textContent) === args[0]);
+            target?.click();
+            return Boolean(target);"""
+        self.wait(f"{name!r} is blocked", script, name)
+
     def await_closed_dialog(self) -> None:
         """Waits until the dialog's request was answered. Loading a page earlier may cancel it."""
         self.wait("the dialog is closed", "return document.querySelector('dialog') === null")

@@ -64,7 +64,7 @@ def test_refused_actions_are_disabled(host: SimulatedHost, show: Show) -> None:
         host.do(lambda cluster, request=request: cluster.run_job(request))
     offered = ["Delete", "Change redundancy", "Clone", "Delete"]
     page.texts("main .actions button:not([aria-disabled])", offered)
-    page.find("button[aria-disabled][title*='was deleted']", "Create snapshot").click()
+    page.click_blocked("Create snapshot")
     page.find("dialog p", "was deleted")
     page.click("Close")
     page.await_closed_dialog()
