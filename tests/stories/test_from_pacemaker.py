@@ -1,4 +1,4 @@
-"""The recipes of the guide "Moving from DRBD and Pacemaker", as the page prints them.
+"""The guide's recipes for users of DRBD and Pacemaker, as its pages print them.
 
 A small server stands in for MariaDB. It stores each query durably before it answers.
 """
@@ -17,7 +17,8 @@ from tests.waiting import block_until
 from vastskyd.head.volume_services import POLL_S
 from vastskyd.services.units import probe
 
-PAGE = (Path(__file__).resolve().parents[2] / "docs/guide/from-pacemaker.md").read_text()
+GUIDE = Path(__file__).resolve().parents[2] / "docs/guide"
+PAGES = "".join((GUIDE / name).read_text() for name in ("services.md", "applications.md"))
 UNIT, MONITOR, DATA = "mariadb.service", "mariadb-probe.service", "/var/lib/mysql"
 # Heads have no floating addresses here, and /usr is read-only.
 IN_THE_STORY = {
@@ -44,7 +45,7 @@ recipe = story(allowed_units=(UNIT, MONITOR), allowed_mount_points=(DATA,))
 
 
 def section(title):
-    text = PAGE.split(f"\n## {title}\n")[1].partition("\n## ")[0]
+    text = PAGES.split(f"\n## {title}\n")[1].partition("\n## ")[0]
     for shown, real in IN_THE_STORY.items():
         text = text.replace(shown, real)
     return text
@@ -52,7 +53,7 @@ def section(title):
 
 def setting(feature, name):
     """Returns a unit's setting from the table of features."""
-    (row,) = re.findall(rf"^\| {feature}.*", section("Other features"), re.M)
+    (row,) = re.findall(rf"^\| {feature}.*", section("Equivalents of Pacemaker's features"), re.M)
     return re.search(rf"`({name}=.*?)`", row)[1]
 
 
@@ -62,7 +63,7 @@ async def follow(site, title, *, imports=True):
         path = block.partition("\n")[0].removeprefix("# ")
         if path.startswith("/etc/systemd/system/"):
             site.install(path.removeprefix("/etc/systemd/system/"), block)
-        for command in re.findall(r"^n1# vastskyctl (.*)", block, re.M):
+        for command in re.findall(r"^(?:n1)?# vastskyctl (.*)", block, re.M):
             if " import " not in command:
                 await site.run(command)
             else:
@@ -82,8 +83,8 @@ async def import_data(site):
 
 
 async def copy_files(site):
-    await follow(site, "Copying files instead")
-    (target,) = set(re.findall(r"rsync .* (\S+)", section("Copying files instead")))
+    await follow(site, "Copying files instead of importing")
+    (target,) = set(re.findall(r"rsync .* (\S+)", section("Copying files instead of importing")))
     site.n1.sh(f"echo copied >{target}queries")
 
 
@@ -95,12 +96,12 @@ async def migrate(site, *, imports=True):
     site.install(UNIT, SERVER_UNIT)
     for head in site.systems.values():
         head.add_accounts(mysql=4001)
-    await follow(site, "Bringing the data over", imports=imports)
+    await follow(site, "Moving from DRBD and Pacemaker", imports=imports)
 
 
 async def monitored(site):
     await migrate(site)
-    await follow(site, "A monitor that asks the service")
+    await follow(site, "Monitoring a service")
     await asyncio.sleep(2 * POLL_S)
     answers(site.n2)
 
@@ -136,10 +137,10 @@ async def test_the_imported_service_obeys_the_daily_commands(site):
     site.n1.sh(f"systemctl start {UNIT}")
     assert site.n1.shown(UNIT) == "inactive"
     running = []
-    for command in re.findall(r"`vastskyctl (.*?)`", section("Daily commands")):
+    for command in re.findall(r"`vastskyctl (.*?)`", section("Equivalents of pcs commands")):
         await site.run(command)
         running.append("".join(n for n in ("n1", "n2") if site.systems[n].shown(UNIT) == "active"))
-    assert running == ["n2", "n2", "n1", "", "n1", "n2", "n2", "", "n2"]
+    assert running == ["n2", "n2", "n1", "", "n1", "n2", "n2", "n2", "n2"]
 
 
 @pytest.mark.long
@@ -286,7 +287,7 @@ async def test_a_second_path_moves_with_the_volume(site):
 @pytest.mark.long
 @story
 async def test_the_watchdog_restarts_a_hung_program(site):
-    (watchdog,) = re.findall(r"`(WatchdogSec=)`", section("A monitor that asks the service"))
+    (watchdog,) = re.findall(r"`(WatchdogSec=)`", section("Monitoring a service"))
     alive = "until [ -e /run/hang ]; do systemd-notify WATCHDOG=1; sleep 0.1; done"
     program = f"sh -c '{alive}; rm /run/hang; sleep infinity'"
     site.install("db.service", f"[Service]\nExecStart={program}\nNotifyAccess=all\n{watchdog}4")
