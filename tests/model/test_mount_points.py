@@ -52,6 +52,7 @@ def test_the_usual_options_of_an_fstab_are_accepted(text: str, expected: str) ->
     ("text", "advice"),
     [
         ("context=system_u:object_r:mysqld_db_t:s0", "restorecon"),
+        ("errors=remount-ro", "tune2fs -e"),
         ("discard=async", "vastsky-trim"),
         ("compress=zstd:16", "choose from"),
         ("compress=lzo suid", "choose from"),

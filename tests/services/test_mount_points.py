@@ -188,6 +188,9 @@ def test_only_btrfs_is_compressed(head, tmp_path):
     with loop_device(tmp_path, 128 * MIB) as device:
         head.configure(at(PATH, NEW, create=True, options=("compress=zstd:1",)), device)
         assert "only Btrfs can compress" in head.step("mount_start")
+        assert head.sh(f"wipefs {device}") == ""
+        head.sh(f"mkfs.ext4 -q {device}")
+        assert "only Btrfs can compress" in head.step("mount_start")
         head.sh(f"mkfs.btrfs -q --force {device}")
         assert head.step("mount_start") == ""
         assert "compress=zstd:1" in head.sh(f"findmnt --noheadings --output OPTIONS {PATH}")

@@ -21,6 +21,7 @@ _IGNORED: Final = (
 _ALTERNATIVES: Final = {
     "context": "label the files instead, with `semanage fcontext` and `restorecon -R`",
     "discard": "omit it; vastsky-trim@.timer regularly returns unused blocks to a thin pool",
+    "errors": "omit it; --mkfs sets remount-ro, and `tune2fs -e remount-ro` sets it on other ext4",
 }
 _PATH_LENGTH_MAX: Final = 200
 # These characters mean nothing to bash, to systemd's unit files or in /proc/mounts.

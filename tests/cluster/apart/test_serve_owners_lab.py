@@ -102,3 +102,20 @@ def test_a_service_with_other_ids_moves_and_fails_over(cluster: Cluster) -> None
     assert "i" in on_second("lsattr fixed").split()[0]
     assert serving_head(cluster, "equal", besides=FIRST).name == SECOND
     assert "idmapped" not in on_second("findmnt --output OPTIONS --noheadings ../equal")
+
+
+def test_ext2_is_mapped_and_grows(cluster: Cluster) -> None:
+    for head, uid in IDS["other"].items():
+        cluster[head].run(f"useradd --uid {uid} --user-group other", LIMIT_S)
+    cluster.ctl(f"volume create other 64M --standby {FIRST} --standby {SECOND}", LIMIT_S)
+    cluster.ctl(f"volume attach other {FIRST}", LIMIT_S)
+    cluster[FIRST].run("mkfs.ext2 -q /dev/vastsky/other", LIMIT_S)
+    cluster.ctl("volume serve other --mount --owner other", LIMIT_S)
+    cluster.healthy("other", limit_s=LIMIT_S)
+    move_s(cluster, "other", SECOND)
+    second, top = cluster[SECOND], "/srv/vastsky/other"
+    assert second.run(f"stat -c %U:%G {top}", LIMIT_S).stdout.strip() == "other:other"
+    cluster.ctl("volume grow other 128M", LIMIT_S)
+    second.run(
+        f"until [ $(df -m --output=size {top} | tail -1) -gt 100 ]; do sleep 1; done", LIMIT_S
+    )

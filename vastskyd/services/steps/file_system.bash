@@ -11,6 +11,8 @@ prepare_file_system() {
     if ((status == 2)); then
         [[ -n $CREATE_OPTIONS ]] || unusable "the volume has no file system; use --mkfs for a new" \
             "volume, or \`fsck.ext4 /dev/vastsky/$NAME\` for a damaged one"
+        [[ $MOUNT_OPTIONS != *compress* ]] || unusable "only Btrfs can compress, but --mkfs creates" \
+            "ext4; change --mount-options, or run \`mkfs.btrfs /dev/vastsky/$NAME\`"
         [[ -z ${CREATE_IF_BLANK:-} ]] || check_blank
         # mke2fs writes the primary superblock last, so an interrupted run leaves no signature.
         # Without ea_inode, all named streams of a file must fit into one block.
@@ -64,7 +66,7 @@ check_shared_superblock() {
     ((${#needed[@]})) || return 0
     create_mount_point
     : >"$SETTINGS/mounted"
-    must "mount the file system" mount -t "$TYPE" -o "$MOUNT_OPTIONS" "$DEVICE" "$MOUNT"
+    must "mount the file system" mount_volume
     is_mounted "$MOUNT"
     local options=${BASH_REMATCH[2]}
     must "unmount $MOUNT" unmount
@@ -127,7 +129,7 @@ replay_fast_commits() {
     [[ $superblock == *fast_commit*needs_recovery* ]] || return 0
     create_mount_point
     : >"$SETTINGS/mounted"
-    must "replay the journal" mount -t "$TYPE" -o "$MOUNT_OPTIONS" "$DEVICE" "$MOUNT"
+    must "replay the journal" mount_volume
     must "unmount $MOUNT" unmount
 }
 

@@ -14,7 +14,7 @@ mount_start() {
         [[ -z $SMB_GROUP ]] || tune_for_share
         create_mount_point
         : >"$SETTINGS/mounted"
-        must "mount the file system" mount -t "$TYPE" -o "$MOUNT_OPTIONS" "$DEVICE" "$MOUNT"
+        must "mount the file system" mount_volume
     fi
     claim_mount
     [[ -z $ADOPTED_PART ]] || check_part
@@ -23,6 +23,10 @@ mount_start() {
     prepare_record
     bind_units
 }
+
+# Linux maps the IDs of ext2 and ext3 only if they are mounted as ext4. That fails if the volume is
+# already mounted elsewhere under its own type, which mount(8) then tries.
+mount_volume() { mount -t "${TYPE/#ext[23]/ext4,$TYPE}" -o "$MOUNT_OPTIONS" "$DEVICE" "$MOUNT"; }
 
 create_mount_point() {
     if [[ -z $KEEPS_MOUNT_POINT ]]; then
