@@ -22,6 +22,8 @@ RECORD = "trusted.vastsky.owner"
 ACL = "system.posix_acl_access"
 NET_RAW = struct.pack("<5I", 0x02000001, 1 << 13, 0, 0, 0)
 MKFS = {
+    "ext2": ("e2fsprogs", 32, "{} 16m"),
+    "ext3": ("e2fsprogs", 32, "{} 16m"),
     "ext4": ("e2fsprogs", 16, "{}"),
     "xfs": ("xfsprogs", 512, "-d size=320m {}"),
     "btrfs": ("btrfs-progs", 512, "--byte-count 320m {}"),
@@ -114,6 +116,14 @@ def test_a_mapped_file_system_grows(volume):
     assert int(volume.sh("df -B1 --output=size .").split()[1]) > 400 * MIB
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("volume", ["ext3"], indirect=True)
+def test_ext3_that_is_mounted_elsewhere_under_its_own_type_is_served(volume):
+    volume.head.sh(f"mkdir /srv/other; mount -t ext3 {volume.device} /srv/other")
+    volume.mount(4001)
+    assert volume.ids(".") == ["4001:4001"]
+
+
 def test_a_repeated_step_keeps_the_map_and_the_record(volume):
     volume.mount(4001)
     volume.mount(4002)
@@ -158,6 +168,45 @@ def test_a_group_that_was_given_to_the_top_directory_stays(volume):
 
 
 @pytest.mark.long
+def test_an_adopted_volume_gets_each_heads_group_if_only_the_gid_differs(volume):
+    volume.prepare("touch own; chown 4001:4005 . own")
+    for gid in (4002, 4005):
+        volume.mount(4001, gid)
+        assert volume.ids(". own") == [f"4001:{gid}"] * 2
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        ("4001:4001", "4001:4005"),
+        ("4002:4003", "4002:4005"),
+        ("4002:4003", "4002:4001"),
+        ("4002:4003", "4005:4003"),
+        ("4002:4003", "4001:4001"),
+    ],
+)
+def test_files_follow_an_account_that_an_administrator_renumbers(volume, before, after):
+    volume.mount(4001)
+    volume.sh("touch own; chown 4001:4001 own")
+    volume.mount(*before.split(":"))
+    volume.sh(f"chown -R {after} .")
+    for ids in (after, "4001:4001", after):
+        volume.mount(*ids.split(":"))
+        assert volume.ids(". own") == [ids] * 2
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("changed", "other_gid"), [(".", 33), (". own", 4002)])
+def test_another_group_is_not_taken_for_the_owners(volume, changed, other_gid):
+    volume.mount(4001)
+    before = volume.sh(f"touch own; chown 4001:4001 own; chgrp 33 {changed}; stat -c %u:%g . own")
+    volume.mount(4002, other_gid)
+    volume.mount(4001)
+    assert volume.ids(". own") == before.split()
+
+
+@pytest.mark.long
 @pytest.mark.parametrize(("name", "number"), [("root", 0), ("web", 4002)])
 def test_a_new_owner_gets_only_the_top_directory(volume, name, number):
     volume.mount(4001)
@@ -188,7 +237,7 @@ def test_files_that_the_previous_release_has_displaced_get_their_ids_again(volum
     volume.prepare("touch other; chown 4002:4002 .; chown 4001:4001 other", EXCHANGED)
     volume.mount(own)
     assert volume.ids(". other") == [f"{own}:{own}", f"{other}:{other}"]
-    assert json.loads(os.getxattr(volume.top, RECORD)) == EXCHANGED
+    assert json.loads(os.getxattr(volume.top, RECORD)).items() >= EXCHANGED.items()
 
 
 @pytest.mark.long

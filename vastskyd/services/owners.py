@@ -9,6 +9,7 @@ plain one. The map is a permutation, so it never merges the files of two account
 
 import contextlib
 import errno
+import itertools
 import json
 import os
 import pwd
@@ -29,6 +30,8 @@ _RECORD_BYTES = 400
 _LINK = ".vastsky-owner-"
 _ID_COUNT = 2**32 - 1
 _UNUSABLE_STATUS = 3
+# The top directory can be huge, and clients wait.
+_SAMPLED_FILES = 1000
 # A snapshot keeps the mount busy for a moment.
 _UNMOUNT_PAUSES_S = (0.05, 0.2, 0.8, 2)
 
@@ -82,12 +85,28 @@ def _number(text: str) -> int:
     return number
 
 
+def _has_replaced(top: str, gid: int, expected: int) -> bool:
+    """Returns whether the top directory's `gid` has taken the place of the expected one. An
+    administrator may also give the directory alone to another group."""
+    if gid in (0, expected):
+        return False
+    with os.scandir(top) as entries:
+        for each in itertools.islice(entries, _SAMPLED_FILES):
+            with contextlib.suppress(FileNotFoundError):  # the service may be running
+                if each.stat(follow_symlinks=False).st_gid == expected:
+                    return False
+    return True
+
+
 class _Record:
     """The attribute of the top directory. Heads of 0.10.0 read and write it too."""
 
     def __init__(self, fields: dict[str, Any]) -> None:
         self.name = str(fields["name"])
         self.ids = _number(fields["ids"][0]), _number(fields["ids"][1])
+        # The owner's gid on the head that has last mounted the volume.
+        self._shown_gid = _number(fields.get("shown", fields["ids"][1]))
+        self._fields = fields
         self._displaced = {home: _number(at) for at, home in fields.get("displaced", {}).items()}
         # 0.10.0 could not tell whether this gid was the owner's on another head.
         self._unsettled = [_number(each) for each in fields.get("unsettled", [])[:1]]
@@ -97,6 +116,16 @@ class _Record:
         users = permutation(uid, wanted[0], self._displaced.get(f"u{uid}"))
         groups = permutation(gid, wanted[1], self._displaced.get(f"g{gid}"))
         return users, {} if wanted[1] in self._unsettled else groups
+
+    def updated(self, top: str, gid: int) -> dict[str, Any]:
+        """Returns the fields for a head with this gid. After `groupmod`, an administrator may have
+        given it to the files, perhaps through the last mount's map."""
+        fields = self._fields | ({} if gid == self._shown_gid else {"shown": f"g{gid}"})
+        _, last_map = self.maps((self.ids[0], self._shown_gid))
+        found = os.stat(top).st_gid
+        if gid in (found, last_map.get(found)) and _has_replaced(top, found, self.ids[1]):
+            fields |= {"ids": [f"u{self.ids[0]}", f"g{found}"], "shown": f"g{gid}", "unsettled": []}
+        return fields
 
     def stored(self, shown: Ids) -> Ids:
         """Returns the stored IDs of the files that this head has shown with these."""
@@ -124,8 +153,7 @@ def _valid_record(fields: dict[str, Any], top_uid: int) -> _Record | None:
     return None
 
 
-def _save(top: str, name: str, ids: Ids) -> _Record:
-    fields = {"name": name, "ids": [f"u{ids[0]}", f"g{ids[1]}"], "displaced": {}}
+def _save(top: str, fields: dict[str, Any]) -> None:
     try:
         os.setxattr(top, _RECORD, json.dumps(fields).ljust(_RECORD_BYTES).encode())
     except OSError as error:
@@ -137,7 +165,6 @@ def _save(top: str, name: str, ids: Ids) -> _Record:
         os.fsync(directory)
     finally:
         os.close(directory)
-    return _Record(fields)
 
 
 def _is_roots_link(path: str) -> bool:
@@ -156,6 +183,16 @@ def _check_finished(top: str, fields: dict[str, Any], *, is_recorded: bool) -> N
         raise UnfinishedChangeError(f"delete {_LINK}* in its top directory")
 
 
+def _unrecorded_ids(top: str, wanted: Ids) -> Ids:
+    """Returns the IDs of the owner's files, which may come from another host."""
+    status = os.stat(top)
+    if 0 in (status.st_uid, wanted[0]):
+        return wanted
+    if status.st_uid != wanted[0] or _has_replaced(top, status.st_gid, wanted[1]):
+        return status.st_uid, status.st_gid or wanted[1]
+    return wanted
+
+
 def owner_maps(top: str, name: str, wanted: Ids, *, is_new: bool = False) -> tuple[IdMap, IdMap]:
     """Returns the maps of uids and gids, and gives the top directory to a new owner. `is_new` means
     that this head has just served the volume with another owner, or with none."""
@@ -163,15 +200,21 @@ def owner_maps(top: str, name: str, wanted: Ids, *, is_new: bool = False) -> tup
     record = _valid_record(fields, status.st_uid)
     _check_finished(top, fields, is_recorded=record is not None)
     if record is None:
-        is_foreign = not is_new and status.st_uid not in (0, wanted[0]) and wanted[0] != 0
-        ids = (status.st_uid, status.st_gid or wanted[1]) if is_foreign else wanted
+        ids = wanted if is_new else _unrecorded_ids(top, wanted)
     elif record.name != name or record.ids[0] == 0 != wanted[0]:
         ids, record = record.stored(wanted), None
     else:
         ids = record.ids
     if status.st_uid != ids[0]:
         os.chown(top, *ids)
-    return (record or _save(top, name, ids)).maps(wanted)
+    if record is None:
+        stored = [f"u{ids[0]}", f"g{ids[1]}"]
+        updated = {"name": name, "ids": stored, "shown": f"g{wanted[1]}", "displaced": {}}
+    else:
+        updated = record.updated(top, wanted[1])
+    if updated != fields:
+        _save(top, updated)
+    return _Record(updated).maps(wanted)
 
 
 def _call(function: str, *arguments: object) -> int:
