@@ -3,6 +3,7 @@
 import asyncio
 
 import pytest
+from msgspec.structs import replace
 
 from tests.sim.cluster import SimCluster
 from tests.sim.served import OTHER_UNIT, UNIT, hosts, kernel_of, mounted, until_state
@@ -73,12 +74,28 @@ async def test_a_head_with_other_ids_is_reported_and_chosen_last(cluster: SimClu
 
 @simulated(lambda: hosts(3))
 async def test_a_head_that_cannot_map_the_owners_ids_is_reported(cluster: SimCluster) -> None:
-    kernel_of(cluster, "n2").accounts = [Account(name="db", uid=100, gid=100)]
-    kernel_of(cluster, "n3").accounts = [Account(name="db", uid=100, gid=100, can_map=False)]
+    hardened = Account(name="db", uid=100, gid=100, can_map=False)
+    for head in ("n2", "n3"):
+        kernel_of(cluster, head).accounts = [hardened]
     await mounted(cluster, "n2", owner="db")
     await cluster.ask(requests.SetStandby(volume="v", heads=(NodeId("n3"),)))
     assert await unready(cluster) == []
-    kernel_of(cluster, "n2").accounts = [Account(name="db", uid=100, gid=101)]
-    (problem,) = await unready(cluster)
-    assert "n3 has no user namespaces, which it needs because the ids of db" in problem.message
-    assert "user.max_user_namespaces" in problem.hint
+    # With the same ids, n2 may still be mapping those of a former head.
+    for present in (replace(hardened, gid=101), replace(hardened, can_map=True)):
+        kernel_of(cluster, "n2").accounts = [present]
+        (problem,) = await unready(cluster)
+        assert "n3 has no user namespaces" in problem.message
+        assert "user.max_user_namespaces" in problem.hint
+
+
+@simulated(lambda: hosts(3))
+async def test_removing_the_owner_warns_if_the_heads_ids_differ(cluster: SimCluster) -> None:
+    kernel_of(cluster, "n2").accounts = [Account(name="db", uid=100, gid=100)]
+    await mounted(cluster, "n2", owner="db")
+    await cluster.ask(requests.SetStandby(volume="v", heads=(NodeId("n3"),)))
+    for uid, owner, warns in ((100, "", False), (101, None, False), (101, "", True)):
+        kernel_of(cluster, "n3").accounts = [Account(name="db", uid=uid, gid=100)]
+        await asyncio.sleep(CHECK_AGAIN_S + 15)
+        request = requests.ServeMount(volume="v", owner=owner, no_units=True, dry_run=True)
+        done = await cluster.ask(request)
+        assert any("`--owner db`" in each for each in done.warnings) == warns

@@ -9,6 +9,7 @@ from vastskyd.manager.commands.service_checks import (
     checked_gateway,
 )
 from vastskyd.manager.commands.service_heads import ensure_failover
+from vastskyd.manager.rules.readiness import has_differing_owner
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.groups.members import main_of
 from vastskyd.manager.state.services import check_not_paused, service_report, service_state
@@ -46,6 +47,12 @@ def serve_mount(context: PlanningContext, request: ServeMount) -> None:
     if trigger := next(filter(is_trigger, serving.units), ""):
         check_upgraded(context, f"the unit {trigger}")
         require_this_release(context)
+    if volume.serving and not _owner(serving) and has_differing_owner(context, volume):
+        owner = _owner(volume.serving)
+        context.warnings.append(
+            f"the ids of {owner} differ between the heads of volume {volume.name}, so without an"
+            f" owner, {owner} loses its files on some of them; `--owner {owner}` restores them"
+        )
     context.records.update(changed, remount=_remount(context, volume, serving))
     message = f"volume {volume.name} is served at {serving.mount_point(volume.name)}"
     message += f" with {', '.join(serving.units)}" if serving.units else ""

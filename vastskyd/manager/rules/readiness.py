@@ -15,7 +15,7 @@ from vastskyd.model.cluster.keys import load_hint
 from vastskyd.model.cluster.network import data_port
 from vastskyd.model.cluster.records import LegState, Role, Volume
 from vastskyd.model.ids import NodeId
-from vastskyd.model.state.account_ids import Mismatch, lacks_map, mismatches
+from vastskyd.model.state.account_ids import Mismatch, lacks_map, mismatches, owner_differs
 from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.state.needs import (
     LASTING_S,
@@ -142,16 +142,24 @@ def _last_accounts(context: PlanningContext, head: NodeId) -> tuple[Account, ...
     return report.readiness.accounts if report and report.readiness else ()
 
 
+def has_differing_owner(context: PlanningContext, volume: Volume) -> bool:
+    """Returns whether the ids of the volume's owner differ between its heads."""
+    on = volume.user_attachment()
+    heads = (*volume.standby, on.head) if on else volume.standby
+    accounts = (_last_accounts(context, each) for each in heads)
+    return volume.serving is not None and owner_differs(volume.serving, accounts)
+
+
 def _of_owner(context: PlanningContext, volume: Volume, head: NodeId) -> Iterator[HeadObstacle]:
     on, serving = volume.user_attachment(), volume.serving
     if serving is None or not serving.owner:
         return
-    heads = (*volume.standby, on.head) if on else volume.standby
-    others = (_last_accounts(context, each) for each in heads)
-    if lacks_map(serving, _last_accounts(context, head), others):
+    present = _last_accounts(context, on.head) if on else ()
+    others = (_last_accounts(context, each) for each in volume.standby)
+    if lacks_map(serving, _last_accounts(context, head), present, others):
         yield HeadObstacle(
-            f"{head} has no user namespaces, which it needs because the ids of {serving.owner}"
-            " differ between the heads",
+            f"{head} has no user namespaces, which it needs unless the volume's files have its"
+            f" ids of {serving.owner}",
             f"on {head}, set the sysctl user.max_user_namespaces to 100 or more",
         )
 

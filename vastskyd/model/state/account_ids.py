@@ -29,13 +29,25 @@ def mismatches(
             yield Mismatch(name, is_user, own, theirs[name, is_user])
 
 
-def lacks_map(serving: Serving, own: Sequence[Account], heads: Iterable[Sequence[Account]]) -> bool:
-    """Returns whether a head may need to map the owner's ids, but cannot. The files can have the
-    ids of any of the volume's heads."""
-    if (owner := _owner(serving, own)) is None or owner.can_map:
+def owner_differs(serving: Serving, heads: Iterable[Sequence[Account]]) -> bool:
+    """Returns whether the owner has other ids on some of the heads."""
+    owners = filter(None, (_owner(serving, each) for each in heads))
+    return len({(each.uid, each.gid) for each in owners}) > 1
+
+
+def lacks_map(
+    serving: Serving,
+    own: Sequence[Account],
+    present: Sequence[Account],
+    standby_heads: Iterable[Sequence[Account]],
+) -> bool:
+    """Returns whether a head may need to map the owner's ids, but cannot. Only the volume records
+    its files' ids. They can be those of any head, also of a former one if the present head maps."""
+    if (owner := _owner(serving, own)) is None or owner.can_map or owner.uid == 0:
         return False
-    others = filter(None, (_owner(serving, each) for each in heads))
-    return any((each.uid, each.gid) != (owner.uid, owner.gid) for each in others)
+    serving_owner = _owner(serving, present)
+    may_be_mapped = serving_owner is not None and serving_owner.can_map
+    return may_be_mapped or owner_differs(serving, (own, present, *standby_heads))
 
 
 def _owner(serving: Serving, accounts: Sequence[Account]) -> Account | None:
