@@ -15,8 +15,8 @@ const _ = cockpit.gettext;
 
 const STORE_PART = /-(index|set-\d+)$/;
 
-/** A paused service may also be failed, stopped or unknown. */
-export const serviceBadges = service => [
+/** A paused service may also be failed, stopped or unknown. It is starting until its head has applied the pause. */
+export const serviceBadges = service => service.paused && service.state === "starting" ? badge([_("Pausing"), "busy"]) : [
     badge(serviceState(service)), service.paused && service.state !== "paused" && h("div", null, badge(SERVICE_STATES.paused)),
 ];
 

@@ -147,7 +147,7 @@ def test_pause_and_resume(host: SimulatedHost, show: Show) -> None:
     assert_command(page, "volume serve db --pause")
     page.click("Pause")
     page.texts("td[data-label=State]", ["Paused"])
-    page.texts("td button", ["Resume"])
+    page.texts("td .actions button", ["Resume"])
     assert volume(host, "db").service.paused
     page.click("Overview")
     page.texts("[aria-label='Served volumes'] li", ["Paused 1"])
