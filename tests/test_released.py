@@ -551,6 +551,8 @@ def test_a_manager_of_the_release_reads_todays_records(
     # Without the time of a restored backup, an adoption is as unchecked as in that release.
     # Without the times of the boots, a resync chooses its source as in that release.
     harmless = r"\.(nodes\.\w+\.(level|boot_id|booted_s)|volumes\.\w+\.restored_s)$"
+    # Without the commands of a backup, its restore prints none, as in that release.
+    harmless += r"|\.(jobs\.\w+|backup_tasks\.\w+(\.run)?\.work\.volume)\.commands$"
     assert [each for each in dropped if not re.search(harmless, each)] == []
 
 

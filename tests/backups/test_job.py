@@ -40,7 +40,7 @@ def run(volume: Volume, operation: Operation, ranges=(), /, **members) -> RunSta
 def described(volume: Volume, name: str = "data") -> BackedUpVolume:
     return BackedUpVolume(
         id=VolumeId(volume.id), name=name, size_bytes=SIZE_BYTES, sector_bytes=4096, copies=3,
-        layout="mirror", thin=True,
+        layout="mirror", thin=True, commands=("vastskyctl volume set data --protect",),
     )  # fmt: skip
 
 

@@ -63,6 +63,7 @@ JSON: list[tuple[list[str], Record]] = [
     (["events", "-n", "2"], views.EventList(events=EVENTS[-2:])),
     (["events", "-n", "0"], views.EventList(events=())),
     (["cluster", "init"], JOIN),
+    (["cluster", "config"], views.Configuration(lines=("#!/bin/sh", "set -e"))),
     (["cluster", "set", "--copies-apart", "disk"], STATUS),
     (["cluster", "token", "--revoke"], requests.Done()),
     (["cluster", "renew-ca", "--yes"], requests.Done()),
@@ -275,7 +276,7 @@ def test_every_change_has_a_dry_run() -> None:
               ("volume", "take"), ("volume", "leave"), ("volume", "import"),
               ("cluster", "key", "create"), ("cluster", "key", "load")}  # fmt: skip
     reads = {"status", "top", "list", "show", "explain", "wait", "events", "changes", "export"}
-    reads |= {"report", "ca", "locate", "sessions"}
+    reads |= {"report", "ca", "locate", "sessions", "config"}
     acts = {path for path in _commands(main) if path[-1] not in reads}
     without_key = {("share", "user", "add"), ("share", "user", "password")}  # test_share.py
     without_key.add(("share", "disconnect"))  # test_share.py

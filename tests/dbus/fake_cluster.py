@@ -473,6 +473,7 @@ class FakeCluster:
             requests.CreatePolicy: requests.Done,
             requests.DeletePolicy: requests.Done,
             requests.ListPolicies: lambda: views.PolicyList(policies=(POLICY,)),
+            requests.ShowConfiguration: lambda: views.Configuration(lines=("#!/bin/sh", "set -e")),
             requests.SetVolumeTransport: requests.Done,
             requests.DeleteSnapshot: requests.Done,
             requests.RollBackVolume: requests.Done,

@@ -46,6 +46,8 @@ GROUP = "volume create db 1G; volume create wal 1G --follow db"
 DROP = "volume detach data; volume delete data --yes"
 # What a page assumes, by the start of the first command that needs it.
 ASSUMED = {
+    "automation": {"cluster config": "volume create db 1G --attach;"
+                   " volume serve db --mount --mkfs --address 192.0.2.110/24"},
     "backups": {"": DATA, "backup restore data data": DROP, "backup create db": GROUP},
     "disks": {"": DATA},
     "domain-shares": {"share adopt": "volume clone docs docs-monday"},

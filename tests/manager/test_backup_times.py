@@ -8,11 +8,11 @@ from tests.stages import check_packages
 from vastskyd.manager.features.backups.times import (
     DAY_S,
     HOUR_S,
-    find_zone,
     first_time_s,
     next_attempt_s,
     next_time_s,
 )
+from vastskyd.manager.state.time_zones import find_zone
 from vastskyd.model.cluster.backups import BackupPlan, BackupSchedule
 
 BERLIN = "Europe/Berlin"

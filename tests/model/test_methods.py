@@ -6,6 +6,7 @@ METHODS_BY_ANSWER = {
     "BackupTargetList": "list_backup_targets",
     "ClusterLoad": "show_load",
     "ClusterStatus": "show_status",
+    "Configuration": "show_configuration",
     "DiskList": "list_disks",
     "Done": """
         cancel_job delete_snapshot fail_disk fail_node remove_backup_target remove_node

@@ -12,6 +12,7 @@ RESULTS = {
     "hint": "What to do about the error, as in the property Hint.",
     "job": "The job's object path; `/` for a dry run.",
     "serial": "The serial number of the call's message.",
+    "lines": "The commands and comments of the script, without line breaks.",
     "message": "A human-readable message, as in the property Message.",
     "next": "The token of the next page; empty after the last one.",
     "object": "The object's path.",

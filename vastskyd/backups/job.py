@@ -25,7 +25,13 @@ from vastskyd.backups.selection import rivals, successors
 from vastskyd.backups.target import Target
 from vastskyd.backups.values import Backup, Retention, Source, VolumeInfo
 from vastskyd.model.backup_access import BackupAccess
-from vastskyd.model.cluster.backups import REPOSITORIES_MAX, BackedUpVolume, Operation, Work
+from vastskyd.model.cluster.backups import (
+    REPOSITORIES_MAX,
+    BackedUpVolume,
+    Operation,
+    Work,
+    bounded_commands,
+)
 from vastskyd.model.cluster.keys import is_key_id
 from vastskyd.model.device_names import SnapshotDeviceName, VolumeDeviceName
 from vastskyd.model.errors import (
@@ -437,6 +443,7 @@ def _info(volume: BackedUpVolume, identity: str = "") -> VolumeInfo:
         size_bytes=volume.size_bytes,
         sector_bytes=volume.sector_bytes,
         settings=settings | ({"key_id": volume.key_id} if volume.key_id else {}),
+        commands=volume.commands,
     )
 
 
@@ -458,6 +465,7 @@ def _described(info: VolumeInfo) -> BackedUpVolume:
         for_guest=info.settings.get("for_guest") == "yes",
         exported=info.settings.get("exported") == "yes",
         key_id=key_id,
+        commands=bounded_commands(info.commands),
     )
 
 

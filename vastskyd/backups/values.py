@@ -38,6 +38,8 @@ class VolumeInfo(Record):
         default_factory=dict
     )
     """Stored without interpretation."""
+    commands: tuple[str, ...] = ()
+    """Lines for a shell that describe the volume's configuration. They are never run."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -112,6 +112,9 @@ def _exists(client: Client, request: Record) -> bool:
         case requests.AddStoreKey(store=store, name=name):
             (found,) = client.ask(requests.ListStores(store=store), views.StoreList).stores
             return any(key.name == name for key in found.keys)
+        case requests.AddStoreSet(store=store, set_id=number):
+            (found,) = client.ask(requests.ListStores(store=store), views.StoreList).stores
+            return any(each.id == number for each in found.sets)
         case requests.AddBackupTarget(name=name):
             targets = client.ask(requests.ListBackupTargets(), views.BackupTargetList).targets
             return not request.replace and any(each.name == name for each in targets)

@@ -13,7 +13,7 @@ from vastskyd.cli.batch import Batch
 from vastskyd.cli.connect import Client, partly_done
 from vastskyd.cli.options import RequestOptions
 from vastskyd.cli.outcome import outcome, wants_json
-from vastskyd.cli.output.text import print_json, print_result, say, summarize
+from vastskyd.cli.output.text import print_json, print_result, print_script, say, summarize
 from vastskyd.cli.validation import Changes, validate, validate_names
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import KINDS, Job, JobKind, JobState
@@ -220,6 +220,10 @@ def report_end(job: Job) -> None:
     check_job(job)
     if not wants_json():
         summarize(_outcome(job))
+        if job.commands:
+            print_script(
+                ("# To apply the settings of the original, review and run:", *job.commands)
+            )
 
 
 def _outcome(job: Job) -> str:

@@ -26,7 +26,7 @@ _WITH_COMMAS = ("LABEL", NETWORK)
 _CREATING = ("create", "add", "adopt", "clone", "restore", "snapshot", "init", "join")
 _DELETING = ("delete", "remove", "retire")
 # What these create has no name by which a second run could find it.
-_UNNAMED = ("backup.group.create", "sets.add", "cluster.key.create", "cluster.backup.restore")
+_UNNAMED = ("backup.group.create", "cluster.key.create", "cluster.backup.restore")
 
 
 class Option(click.Option):

@@ -74,6 +74,7 @@ MANAGER = Interface(
             "DeletePolicy", requests.DeletePolicy, Action.CHANGE_CLUSTER, raises=(NotFoundError,),
         ),
         Method("ListPolicies", requests.ListPolicies),
+        Method("GetConfiguration", requests.ShowConfiguration),
         *share_methods.MANAGER_METHODS,
         *backup_methods.MANAGER_METHODS,
         *store_methods.MANAGER_METHODS,

@@ -16,6 +16,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
 from queue import SimpleQueue
+from types import SimpleNamespace
 from unittest.mock import patch
 
 import click
@@ -50,6 +51,9 @@ class _Stream(io.StringIO):
     def __init__(self, screen: list[str], *, is_terminal: bool) -> None:
         super().__init__()
         self._screen, self._is_terminal = screen, is_terminal
+        self.buffer = SimpleNamespace(
+            write=lambda data: self.write(data.decode()), flush=self.flush
+        )
 
     def isatty(self) -> bool:
         return self._is_terminal

@@ -60,7 +60,7 @@ def create(replace: bool, options: RequestOptions, **settings: Any) -> None:
     if settings["snapshot_keep"] and not settings["snapshot_every_s"]:
         warn("--keep has no effect without --snapshot-every")
     settings["standby"] = standby_heads(settings["standby"], settings.pop("no_standby"))
-    if settings["at"] and not settings["time_zone"]:
+    if settings["at"] and settings["time_zone"] is None:
         settings["time_zone"] = local_time_zone()
     new = VolumePolicy(**{name: each for name, each in settings.items() if each is not None})
     request = requests.CreatePolicy(policy=new, replace=replace)

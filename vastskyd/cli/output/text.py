@@ -54,6 +54,11 @@ def summarize(text: str) -> None:
     click.echo(wrapped(plain(text), stream_width(sys.stdout), None))
 
 
+def print_script(lines: Sequence[str]) -> None:
+    """Prints lines for a shell, which must not be wrapped."""
+    click.echo(plain("\n".join(lines)))
+
+
 def cell(text: str) -> str:
     """Returns the text on one line, without tabs and control characters."""
     return plain(" ".join(text.replace("\t", " ").splitlines()))

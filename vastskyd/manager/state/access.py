@@ -23,7 +23,7 @@ _PUBLIC: Final = frozenset({
     requests.ListShares, requests.ListStores, requests.ListVolumes, requests.PlanRebalance,
     requests.ShowJob, requests.ShowRecovery, requests.ShowRevision, requests.ShowStatus,
     requests.ShowLoad, requests.ShowStoreStatistics, requests.ListPolicies, ShowStatistics,
-    requests.ListVolumeNames,
+    requests.ListVolumeNames, requests.ShowConfiguration,
 })  # fmt: skip
 
 

@@ -1,7 +1,7 @@
 """Defines the manager's records of backup targets, schedules and the work of backup jobs."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from enum import StrEnum
 from typing import Final
 
@@ -20,6 +20,8 @@ REPOSITORIES_MAX: Final = 1000
 """How many repositories a run reports, and a target's record describes."""
 NAMES_MAX: Final = 8
 NAMESAKES_MAX: Final = 32
+COMMANDS_LENGTH_MAX: Final = 32_768
+"""For the commands in one backup. A share with 100 users needs half of it."""
 
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 
@@ -64,6 +66,16 @@ def lost_head_note(target: str, folder: str) -> str:
         f"the head of backup target {target} was removed: mount its folder on another head, and run"
         f" `vastskyctl backup target add {target} {folder} --replace --head HEAD`"
     )
+
+
+def bounded_commands(lines: Iterable[str]) -> tuple[str, ...]:
+    """Returns as many lines as reports and the manager's records may hold."""
+    kept, length = list[str](), 0
+    for line in lines:
+        if (length := length + len(line) + 1) > COMMANDS_LENGTH_MAX:
+            return (*kept, "# Further commands are omitted.")
+        kept.append(line)
+    return tuple(kept)
 
 
 class Keep(SparseRecord):
@@ -229,6 +241,8 @@ class BackedUpVolume(SparseRecord):
     """Set if the backup holds the ciphertext of an encrypted volume, after its LUKS header."""
     labels: tuple[str, ...] = ()
     """They are only listed. On a restored volume, drivers would take it for the original."""
+    commands: tuple[str, ...] = ()
+    """The commands for its other settings. They are only shown, after a restore."""
 
 
 class UnreadableVolume(Record):

@@ -185,6 +185,9 @@ class Job(Record):
     """The node that is added to or removed from the users of a shared volume, else empty."""
     waiting: bool | None = None
     """Whether the `message` of a running job says what it waits for."""
+    commands: tuple[str, ...] = ()
+    """After a restore: the lines of a shell script that gives the new volumes the services,
+    schedules and other settings of their originals. Empty if the backup does not record any."""
 
     def goes_on_as(self, seen: "Job | None") -> bool:
         """Returns whether the job still runs and has not changed since it was `seen`. Ignores its

@@ -15,6 +15,7 @@ NEW: Final[frozenset[str]] = frozenset({"AdoptStore.force", "NoteFenced.with_dev
     "NewShare.force_address", "NewStore.force_address", "NewShare.path",
     "CreateShare.path", "ShareVolume.path", "SetShare.path", "SetPaused",
     "SetFailback", "SetVolume.failback",
+    "ShowConfiguration", "AddStoreSet.set_id",
 }  # fmt: skip
 """The requests ("Type"), fields ("Type.field") and enum members ("Type.value") that it lacks, at
 any depth of a request. They are refused until all hosts are upgraded: manager/state/upgrade.py."""

@@ -271,6 +271,9 @@ def restore(
     The followers in the backup are restored too, and follow NEW. The latest backup of a group is
     the latest that all members have.
 
+    Services, standby heads and schedules are not restored. The command prints the commands that
+    would set them.
+
     \b
     Examples:
       vastskyctl backup restore data restored

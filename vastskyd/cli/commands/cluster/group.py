@@ -11,6 +11,7 @@ from click.core import ParameterSource
 
 from vastskyd.cli.aliases import group
 from vastskyd.cli.commands.cluster.backup import backup, restore
+from vastskyd.cli.commands.cluster.config import config
 from vastskyd.cli.commands.cluster.key import key
 from vastskyd.cli.commands.cluster.pair import advise_two_hosts, set_standby_manager, take_over
 from vastskyd.cli.commands.cluster.recover import recover
@@ -426,3 +427,4 @@ cluster.add_command(recover)
 cluster.add_command(take_over)
 cluster.add_command(backup)
 cluster.add_command(restore)
+cluster.add_command(config)

@@ -20,6 +20,7 @@ from vastskyd.cli.completion import store_set_ids
 from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import check_request, start_job
 from vastskyd.cli.options import RequestOptions, job_options, option, yes_option
+from vastskyd.cli.outcome import outcome
 from vastskyd.cli.output.objects import contents, show_parts
 from vastskyd.cli.output.text import say
 from vastskyd.model.api import requests
@@ -59,6 +60,8 @@ sets.name = "set"
 @size_argument
 @option("--weight", field=requests.AddStoreSet.weight, type=_WEIGHT, metavar="N",
         default=WEIGHT_DEFAULT, show_default=True)  # fmt: skip
+@option("--id", "set_id", field=requests.AddStoreSet.set_id, type=click.IntRange(1, SET_ID_MAX),
+        metavar="N", default_text="the next one")  # fmt: skip
 @head_options
 @copies_option
 @thin_option
@@ -76,6 +79,9 @@ def add(
 
     With --json: StoreView; Job with --no-wait.
     """
+    if outcome().if_not_exists and not members["set_id"]:
+        raise click.UsageError("--if-not-exists needs --id")
+    members["set_id"] = members["set_id"] or 0
     request = requests.AddStoreSet(store=store, size_bytes=size, **members, **heads)
     with connect() as client:
         if found := change_store(client, store, request, options):

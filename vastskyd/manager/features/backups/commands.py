@@ -41,12 +41,8 @@ from vastskyd.manager.features.backups.state import (
 )
 from vastskyd.manager.features.backups.times import (
     DAY_S,
-    WEEK_S,
-    WEEKDAYS,
-    find_zone,
     first_time_s,
     next_time_s,
-    weekday_of,
 )
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.groups.combinations import main_name
@@ -54,6 +50,7 @@ from vastskyd.manager.state.groups.instants import with_followers
 from vastskyd.manager.state.groups.members import followers_of, main_of
 from vastskyd.manager.state.new_ids import new_volume_id
 from vastskyd.manager.state.node_status import unreachable_hint
+from vastskyd.manager.state.time_zones import WEEK_S, WEEKDAYS, find_zone, weekday_of
 from vastskyd.manager.state.volumes import name_taken
 from vastskyd.model.api import requests
 from vastskyd.model.backup_access import check_access

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 
 import msgspec
 
+from vastskyd.manager.derived.configuration.restores import restored_commands
 from vastskyd.manager.features.backups.groups import (
     copied_member,
     group_tasks,
@@ -254,8 +255,22 @@ def _release_group(context: PlanningContext, tasks: list[BackupTask]) -> None:
         return
     leader, *followers = tasks
     settle_followers(context, leader, followers)
+    _note_commands(context, leader, followers)
     remarks = [_release(context, each) for each in followers]
     _release(context, leader, "".join(remarks))
+
+
+def _note_commands(
+    context: PlanningContext, leader: BackupTask, followers: list[BackupTask]
+) -> None:
+    """The main volume's come last, because they start the units."""
+    commands = (
+        line
+        for each in (*followers, leader)
+        if (original := each.work.volume) is not None
+        for line in restored_commands(original.commands, context.records.volumes[each.volume].name)
+    )
+    context.records.update(context.records.jobs[leader.id], commands=tuple(commands))
 
 
 def _is_written(context: PlanningContext, task: BackupTask) -> bool:

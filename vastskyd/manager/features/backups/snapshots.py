@@ -10,6 +10,7 @@ from typing import Any
 import msgspec
 
 from vastskyd.manager.commands.snapshots import check_steps, ensure_pool
+from vastskyd.manager.derived.configuration.restores import stored_commands
 from vastskyd.manager.features.backups.state import put_plan, run_status, start_task, tasks_of
 from vastskyd.manager.rules.pools.thin_pools import (
     check_one_instant,
@@ -27,6 +28,7 @@ from vastskyd.manager.state.pools import is_thin, pool_report
 from vastskyd.manager.state.space.new_segments import extent_bytes
 from vastskyd.manager.state.space.pool_growth import lasting_snapshot_error
 from vastskyd.manager.state.space.sector_sizes import sector_bytes
+from vastskyd.manager.state.upgrade import is_upgraded
 from vastskyd.manager.state.volumes import check_created
 from vastskyd.model.cluster.backups import BackedUpVolume, BackupTarget, Keep, Operation, Work
 from vastskyd.model.cluster.events import Severity
@@ -91,6 +93,7 @@ def _work(
             layout=volume.layout.value,
             thin=is_thin(volume),
             labels=volume.labels,
+            commands=stored_commands(context, volume) if is_upgraded(context) else (),
             **values_of(marked, BACKED_UP),
         ),
         identity=volume.identity,

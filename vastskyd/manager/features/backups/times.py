@@ -3,27 +3,14 @@ one additional backup, and never suspends a schedule."""
 
 from datetime import UTC, datetime, time, timedelta, tzinfo
 
+from vastskyd.manager.state.time_zones import WEEKDAYS, find_zone
 from vastskyd.model.cluster.backups import BackupPlan, BackupSchedule, Origin
 from vastskyd.model.times import has_passed
 
 HOUR_S = 3600.0
 DAY_S = 24 * HOUR_S
-WEEK_S = 7 * DAY_S
-WEEKDAYS = ("Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday")
 _RETRY_FIRST_S = 300.0
 _RETRY_MAX_S = 6 * HOUR_S
-
-
-def find_zone(name: str) -> tzinfo | None:
-    """Returns the time zone, which is UTC for an empty name; None if this host does not know it."""
-    if name in ("", "UTC"):
-        return UTC
-    from zoneinfo import ZoneInfo, ZoneInfoNotFoundError  # noqa: PLC0415 - few clusters need it
-
-    try:
-        return ZoneInfo(name)
-    except (ZoneInfoNotFoundError, ValueError, OSError):
-        return None
 
 
 def first_time_s(at: time, zone: tzinfo, wall_s: float, weekday: str = "") -> float:
@@ -32,13 +19,6 @@ def first_time_s(at: time, zone: tzinfo, wall_s: float, weekday: str = "") -> fl
     days = (today + timedelta(days=count) for count in range(len(WEEKDAYS) + 1))
     times = (day.timestamp() for day in days if WEEKDAYS[day.weekday()].startswith(weekday))
     return next(each for each in times if each > wall_s)
-
-
-def weekday_of(schedule: BackupSchedule | None) -> str:
-    if schedule is None or not schedule.at or schedule.every_s % WEEK_S:
-        return ""
-    first = datetime.fromtimestamp(schedule.first_s, find_zone(schedule.time_zone) or UTC)
-    return WEEKDAYS[first.weekday()][:3]
 
 
 def next_time_s(schedule: BackupSchedule, wall_s: float) -> float:

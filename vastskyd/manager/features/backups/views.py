@@ -22,11 +22,12 @@ from vastskyd.manager.features.backups.state import (
     volumes_with_plans,
 )
 from vastskyd.manager.features.backups.stores import mismatches
-from vastskyd.manager.features.backups.times import is_late, is_outdated, next_attempt_s, weekday_of
+from vastskyd.manager.features.backups.times import is_late, is_outdated, next_attempt_s
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.groups.combinations import main_name
 from vastskyd.manager.state.groups.members import main_of
 from vastskyd.manager.state.identities import owner_of
+from vastskyd.manager.state.time_zones import weekday_of
 from vastskyd.model.api.paging import page
 from vastskyd.model.api.problems import ProblemKind
 from vastskyd.model.api.requests import ListBackupTargets

@@ -127,6 +127,8 @@ def _check_times(context: PlanningContext, index: Volume, sets: list[Volume], fo
 
 def add_set(context: PlanningContext, request: requests.AddStoreSet) -> Job:
     store = changeable_store(context, request.store)
+    if request.set_id:
+        store = _before_set(context, store, request.set_id)
     if len(store.settings.sets) >= SETS_MAX or store.settings.last_set >= SET_ID_MAX:
         raise ConflictError(
             f"object store {store.name} cannot have more sets; the limit is {SETS_MAX}",
@@ -137,6 +139,23 @@ def add_set(context: PlanningContext, request: requests.AddStoreSet) -> Job:
     volume = _new_set_volume(context, store, request)
     store = _record_set(context, store, volume, request.head, request.standby, weight=weight)
     return start_store_job(context, renew_certificate(context, store), volume)
+
+
+def _before_set(context: PlanningContext, store: Store, number: int) -> Store:
+    """Returns the store whose next set gets this id."""
+    if not 0 < number <= SET_ID_MAX:
+        raise InvalidError(f"a set cannot have the id {number}", hint=f"use 1 to {SET_ID_MAX}")
+    if any(each.id == number for each in store.settings.sets):
+        raise ExistsError(
+            f"object store {store.name} has a set {number} already", hint="omit --id for a new set"
+        )
+    if number <= store.settings.last_set:
+        raise ConflictError(
+            f"object store {store.name} has had a set {store.settings.last_set}, so a new set needs"
+            " a higher id",
+            hint="omit --id",
+        )
+    return put_settings(context, store, last_set=number - 1)
 
 
 def changeable_store(context: PlanningContext, text: str) -> Store:

@@ -20,15 +20,15 @@ from vastskyd.model.nt_hash import nt_hash
 def add_user(context: PlanningContext, request: AddShareUser) -> Job:
     volume, _, share = find_share(context, request.volume)
     name = user_name(request.user)
-    if not share.smb:
-        raise ConflictError(
-            f"share {volume.name} does not serve SMB, and NFS does not use these accounts",
-            hint=f"turn it on first: `vastskyctl share set {volume.name} --smb`",
-        )
     if any(user.name == name for user in share.users):
         raise ExistsError(
             f"share {volume.name} has a user {name} already",
             hint=f"to change the password: `vastskyctl share user password {volume.name} {name}`",
+        )
+    if not share.smb:
+        raise ConflictError(
+            f"share {volume.name} does not serve SMB, and NFS does not use these accounts",
+            hint=f"turn it on first: `vastskyctl share set {volume.name} --smb`",
         )
     owners = {user.uid: user.name for user in share.users}
     uid = automatic_uid(name, owners) if request.uid is None else request.uid

@@ -360,3 +360,10 @@ class SetKey(ChangeRequest):
     """The key's id, 16 hexadecimal digits."""
     replace: bool = False
     """Replace the cluster's key. Existing volumes and their backups still need the old one."""
+
+
+class ShowConfiguration(Paged):
+    """Returns the cluster's configuration as a shell script of vastskyctl commands, without
+    secrets. The limit counts volumes."""
+
+    ANSWER = views.Configuration

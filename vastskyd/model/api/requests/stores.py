@@ -164,6 +164,9 @@ class AddStoreSet(OnHeads, kw_only=True):
     """Use thin provisioning for the set's volume."""
     weight: int = WEIGHT_DEFAULT
     """The set's share of new files, from 0 to 1000000."""
+    set_id: int = 0
+    """The set's id, which must be higher than all that the store has had. API: Omit it for the next
+    one."""
 
 
 class SetStoreWeight(StoreRequest):

@@ -261,3 +261,12 @@ class EventList(Record):
 
     events: tuple[Event, ...]
     """The events, oldest first."""
+
+
+class Configuration(Record):
+    """A page of the shell script that builds the cluster's configuration."""
+
+    lines: tuple[str, ...]
+    """Its commands and comments, without line breaks."""
+    next: str = ""
+    """The token of the next page; empty after the last one, and always with `--json`."""

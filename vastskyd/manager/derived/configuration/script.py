@@ -1,0 +1,97 @@
+"""Writes the cluster's configuration as a shell script of vastskyctl commands.
+
+The script depends only on what administrators have set, so failures and reboots do not change it.
+tests/sim/test_configuration.py fails for a declared option that it can never contain.
+"""
+
+from collections.abc import Iterator
+
+from vastskyd.manager.derived.configuration import services, volumes
+from vastskyd.manager.derived.configuration.cluster import cluster_lines, policy_line
+from vastskyd.manager.derived.configuration.stores import store_lines
+from vastskyd.manager.rules.attachment.homes import home_of
+from vastskyd.manager.state.cluster_state import ClusterState
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.groups.members import followers_of, main_of
+from vastskyd.model.api.paging import later_keys, page_in_order
+from vastskyd.model.api.requests import ShowConfiguration
+from vastskyd.model.api.views import Configuration
+from vastskyd.model.cluster.records import Volume
+from vastskyd.model.ids import VolumeId
+
+# The page tokens. Policies come last, or they would add settings to the script's own volumes.
+_CLUSTER, _VOLUME, _POLICIES = "0", "1 ", "2"
+
+
+def show_configuration(context: PlanningContext, request: ShowConfiguration) -> Configuration:
+    sections, more = page_in_order(_sections(context, request.after), request, len)
+    return Configuration(lines=tuple(line for each in sections for line in each), next=more)
+
+
+def _sections(context: PlanningContext, after: str) -> Iterator[tuple[str, list[str]]]:
+    records = context.records
+    if after < _CLUSTER:
+        yield _CLUSTER, list(cluster_lines(records))
+    if after >= _POLICIES:
+        return
+    last = after.removeprefix(_VOLUME) if after.startswith(_VOLUME) else ""
+    standbys = _standby_followers(records)
+    for name in later_keys(records.indexes.names(), last):
+        volume = records.volumes[records.indexes.named[name]]
+        yield _VOLUME + name, list(_volume_lines(context, volume, standbys.get(volume.id, [])))
+    policies = sorted(records.the_cluster().policies, key=lambda each: each.name)
+    yield _POLICIES, [policy_line(each) for each in policies]
+
+
+def _volume_lines(
+    context: PlanningContext, volume: Volume, standbys: list[Volume]
+) -> Iterator[str]:
+    """Followers and sets have no lines of their own: they belong to their main volume or index."""
+    records, serving = context.records, volume.serving
+    if not volumes.is_configured(volume) or main_of(records, volume):
+        return
+    if volume.store is not None:
+        yield from store_lines(context, volume, volume.store)
+    elif volume.origin is not None:
+        yield from _standby_group(records, volume, standbys)
+    elif serving is not None and serving.share is not None:
+        options = volumes.settings(records, volume)
+        yield from services.share(context, volume, serving, options, is_new=True)
+        yield from volumes.changes(volume, options)
+    elif serving is None or serving.store is None:
+        yield from _group(context, volume)
+
+
+def _group(context: PlanningContext, main: Volume) -> Iterator[str]:
+    """The units start last, when all members are mounted. A protected volume would be read in full
+    before it is formatted, so the settings follow."""
+    records = context.records
+    followers = followers_of(records, main)
+    members = [main, *followers]
+    options = {each.id: volumes.settings(records, each) for each in members}
+    options[main.id] |= volumes.without_failover(members)
+    for each in members:
+        head = home_of(context, main) if each is main else None
+        yield volumes.creation(records, each, options[each.id], head)
+    for each in (*followers, main):
+        yield from services.service(each, is_new=True)
+    for each in members:
+        yield from volumes.changes(each, options[each.id])
+
+
+def _standby_followers(records: ClusterState) -> dict[VolumeId, list[Volume]]:
+    """Returns the standby volumes that are updated with another one, by the id of that one."""
+    found: dict[VolumeId, list[Volume]] = {}
+    for each in map(records.volumes.__getitem__, records.indexes.scheduled):
+        if each.origin is not None and each.origin.follows:
+            found.setdefault(each.origin.follows, []).append(each)
+    return found
+
+
+def _standby_group(records: ClusterState, main: Volume, followers: list[Volume]) -> Iterator[str]:
+    if main.origin is None or main.origin.follows in records.volumes:
+        return
+    followers = sorted(followers, key=lambda each: each.name)
+    yield volumes.standby_creation(main, main.origin, followers)
+    for each in (main, *followers):
+        yield from volumes.changes(each, volumes.settings(records, each))
