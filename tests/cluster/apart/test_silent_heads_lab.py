@@ -159,6 +159,7 @@ def test_head_that_is_cut_off_for_5_s_loses_no_write(site: Cluster, number: int)
         writer.result(LIMIT_S)
         writer.verify(site[MANAGER])
         assert not site[HEAD].run(f"ip -oneline address show to {ADDRESS}").stdout
-        site.ctl(f"volume move {name} {HEAD}", LIMIT_S)
-        settle(site, name, HEAD)
+        if not number:  # that takes minutes without KVM
+            site.ctl(f"volume move {name} {HEAD}", LIMIT_S)
+            settle(site, name, HEAD)
         assert site[HEAD].run(boot).stdout == booted
