@@ -553,6 +553,8 @@ def test_a_manager_of_the_release_reads_todays_records(
     harmless = r"\.(nodes\.\w+\.(level|boot_id|booted_s)|volumes\.\w+\.restored_s)$"
     # Without the commands of a backup, its restore prints none, as in that release.
     harmless += r"|\.(jobs\.\w+|backup_tasks\.\w+(\.run)?\.work\.volume)\.commands$"
+    # Without the times and causes of moves, none are shown, as in that release.
+    harmless += r"|\.(maintenance\.began_s|attachment\.history\.last_move)$"
     assert [each for each in dropped if not re.search(harmless, each)] == []
 
 

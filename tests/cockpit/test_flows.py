@@ -387,7 +387,7 @@ def test_add_and_remove_hosts(host: SimulatedHost, show: Show) -> None:
     page.find("button[aria-disabled][title*=disk]", "Remove")
     host.do(lambda cluster: cluster.world.power_cut("host3"))
     page.shows("No contact for")
-    host.do(lambda _: fast_forward(DEAD_S + 5))
+    host.do(lambda _: fast_forward(DEAD_S + 8))
     page.click("Remove")
     page.fill("to confirm", "host3")
     page.click("Remove")

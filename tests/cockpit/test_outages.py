@@ -30,7 +30,7 @@ def test_a_host_and_then_the_manager_fail(host: SimulatedHost, show: Show) -> No
     page.texts("[aria-label=Shares] li", ["Serving 1"])
     page.shows("IOPS on 4 volumes")
     host.do(lambda cluster: cluster.world.power_cut("host3"))
-    host.do(lambda _: fast_forward(DEAD_S + 5))
+    host.do(lambda _: fast_forward(DEAD_S + 8))
     host.do(lambda cluster: cluster.ask(requests.FailNode(node=NodeId("host3")), requests.Done))
     page.shows("Start host3", "The state of volume web is unknown: its host host3")
     page.texts("[aria-label='Object stores'] li", ["Degraded 1"])

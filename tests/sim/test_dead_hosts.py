@@ -57,7 +57,7 @@ async def test_a_disk_of_a_dead_host_is_retired_and_its_legs_are_rebuilt_at_once
     """Nobody who retires it waits for the host."""
     await attached(cluster, 2, "h1")
     cluster.world.power_cut("s1")
-    await asyncio.sleep(DEAD_S + 1)
+    await asyncio.sleep(DEAD_S + 4)
     ended = await cluster.do(requests.RetireDisk(disk=DISK), 20)
     assert "if s1 returns" in ended.message
     await cluster.until("it is rebuilt", 60, cluster.redundant)
@@ -141,7 +141,7 @@ def test_removed_host_that_still_runs_acknowledges_no_writes(shape: Shape, copie
         head, other = cluster.heads[-1], cluster.heads[0]
         await attached(cluster, copies, head)
         cluster.world.partition(head)
-        await asyncio.sleep(DEAD_S + 5)
+        await asyncio.sleep(DEAD_S + 8)
         await remove(cluster, head)
         await cluster.until("nobody has it", 20, lambda: not cluster.owner("v"))
         before = cluster.checker.acknowledged

@@ -74,10 +74,12 @@ def _away(client: Client, names: tuple[str, ...]) -> list[views.VolumeView]:
     for name in sorted({each.follows for each in found if each.follows} - mains.keys()):
         mains[name] = ask_volume(client, name)
     if names and (homeless := next((each for each in mains.values() if not each.home), None)):
-        step, lack = ("move", "served") if homeless.head else ("attach", "attached")
+        name, lack = homeless.name, "served" if homeless.head else "attached"
+        move = f"`vastskyctl volume move {name} HEAD`"
+        attach = f"`vastskyctl volume attach {name} HEAD`"
         raise ConflictError(
-            f"volume {homeless.name} has no home: it is not {lack}",
-            hint=f"name a head: `vastskyctl volume {step} {homeless.name} HEAD`",
+            f"volume {name} has no home: it is not {lack}",
+            hint=f"name a head: {move if homeless.head else attach}",
         )
     return [each for each in mains.values() if each.is_away()]
 
