@@ -64,11 +64,18 @@ export const load = async () => ({ jobs: await allJobs() });
 const result = job => job.state === "done" ? [_("Done"), "good"]
     : job.error_code === "Cancelled" ? [_("Cancelled"), "plain"] : [_("Failed"), "bad"];
 
+const outcome = job => h("div", null,
+    job.message && message([job.message, job.hint].filter(Boolean).join("; ")),
+    job.commands?.length > 0 && [
+        h("p", null, _("To apply the settings of the original, review and run:")),
+        h("pre", null, job.commands.join("\n")),
+    ]);
+
 const COLUMNS = [
     { title: _("Job"), cell: jobTitle },
     { title: _("State"), cell: job => badge(result(job)) },
     { title: _("Ended"), cell: job => time(job.ended) },
-    { title: _("Details"), cell: job => job.message && h("div", null, message([job.message, job.hint].filter(Boolean).join("; "))) },
+    { title: _("Details"), cell: outcome },
 ];
 
 export function view({ jobs }, options) {

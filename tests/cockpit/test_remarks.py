@@ -58,6 +58,7 @@ def test_snapshot_dialogs_name_the_group(host: SimulatedHost, show: Show) -> Non
 def test_backup_dialogs_name_the_group(host: SimulatedHost, show: Show) -> None:
     group_with_snapshot(host)
     host.do(create("new-wal"))
+    ask(host, requests.SetVolume(volume="db", add_labels=("kept",)))
     ask(host, NAS, requests.CreateBackup(volume="db"))
     db = volume(host, "db")
     name = db.backups[0].last_backup
@@ -78,6 +79,7 @@ def test_backup_dialogs_name_the_group(host: SimulatedHost, show: Show) -> None:
     page.find(".notification", "is deleted from nas, with its follower wal")
     page.click("Jobs")
     page.find("tbody th", f"Deleting backup data of {name}")
+    page.find("tbody pre", "vastskyctl volume set new --label kept")
 
 
 def test_other_damage_on_the_target_prevents_no_restore(

@@ -15,6 +15,7 @@ from tests.sim.fixtures import configurations as sites
 from tests.sim.fixtures.configurations import (
     SECRET,
     commands_of,
+    commands_on,
     new_hosts,
     prepare,
     run_all,
@@ -22,11 +23,12 @@ from tests.sim.fixtures.configurations import (
     settings_in,
 )
 from tests.sim.fixtures.hosts import shut_down
+from tests.sim.fixtures.managers import leader
 from tests.sim.fixtures.moves import NETWORK, ctl, must, volumes
 from tests.sim.pair.site import PairSite
 from tests.sim.shapes import simulate, simulated
 from vastskyd.cli.main import main
-from vastskyd.manager.derived.configuration.restores import restored_commands
+from vastskyd.manager.derived.configuration.restores import restored_commands, stored_commands
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.backups import COMMANDS_LENGTH_MAX
 from vastskyd.model.cluster.records import AttachmentState
@@ -104,11 +106,18 @@ def assert_covers_all_options(script: str) -> None:
 
 async def assert_changes_nothing(cluster: SimCluster, script: str) -> None:
     before = settings_in(cluster.state())
-    for each in script_commands(script):
+    for each in await commands_on(cluster, script):
         output = await must(cluster, f"{each} --json")
         answer, _ = json.JSONDecoder().raw_decode(output, output.index("{"))
         assert not answer["changed"], each
     assert settings_in(cluster.state()) == before
+
+
+def assert_restores_keep_all_lines(cluster: SimCluster) -> None:
+    context = cluster.members[leader(cluster)].manager._current._context()
+    for each in volumes(cluster):
+        stored = stored_commands(context, each)
+        assert restored_commands(stored, each.name) == stored
 
 
 def test_script_builds_a_pair_and_survives_its_takeovers() -> None:
@@ -151,11 +160,12 @@ def test_script_builds_the_same_records_and_covers_all_options() -> None:
         await run_all(cluster, sites.SITE)
         found["script"] = script = await must(cluster, CONFIG)
         found["settings"] = settings_in(cluster.state())
+        assert_restores_keep_all_lines(cluster)
         await assert_changes_nothing(cluster, script)
 
     async def copy(cluster: SimCluster) -> None:
         await prepare(cluster)
-        await run_all(cluster, script_commands(found["script"]))
+        await run_all(cluster, await commands_on(cluster, found["script"]))
         assert settings_in(cluster.state()) == found["settings"]
         await assert_changes_nothing(cluster, found["script"])
 
@@ -214,6 +224,7 @@ async def test_pages_json_and_omitted_volumes(cluster: SimCluster) -> None:
     assert json.loads(await must(cluster, f"{CONFIG} --json")) == {"lines": lines, "next": ""}
     created = [each[2] for each in commands_of(script) if each[1] == "create"]
     assert created == ["db", "db-wal", "all"]
+    assert "# Volumes with the label csi or proxmox belong to drivers, and are omitted." in lines
 
 
 @simulated(new_hosts)
@@ -228,6 +239,54 @@ async def test_script_neither_formats_nor_starts_an_existing_volume(cluster: Sim
     )
     await assert_changes_nothing(cluster, script)
     assert not cluster.attached_on("db")
+
+
+@pytest.mark.parametrize("is_restored", [False, True])
+def test_saved_script_formats_only_the_volumes_that_it_creates(is_restored: bool) -> None:
+    async def scenario(cluster: SimCluster) -> None:
+        await run_all(cluster, [sites.NAS, *sites.DATABASE, "backup create db"])
+        script = await must(cluster, CONFIG)
+        await run_all(cluster, ["volume set db --no-protect --no-failback", "volume detach db"])
+        await run_all(cluster, ["volume serve db --stop", "volume serve db-wal --stop"])
+        await run_all(cluster, ["volume set db-wal --no-follow", "volume delete db-wal --yes"])
+        if is_restored:
+            await run_all(cluster, ["volume delete db --yes", "backup restore db db --alone"])
+        await run_all(cluster, await commands_on(cluster, script))
+        mounts = {each.name: each.serving.mount for each in volumes(cluster)}
+        assert {name for name, each in mounts.items() if each.create or each.created} == {"db-wal"}
+        assert "--mkfs" not in str(commands_of(script, {"db": 5, "db-wal": 1}))
+
+    simulate(scenario, new_hosts)
+
+
+@simulated(new_hosts)
+async def test_detached_services_are_named_and_attaching_is_reported(cluster: SimCluster) -> None:
+    await run_all(cluster, [*sites.DATABASE, sites.OFFICE[0], "volume create plain 8M"])
+    assert "is detached" not in await must(cluster, CONFIG)
+    await run_all(cluster, ["volume detach db", "volume detach office"])
+    assert [
+        each for each in (await must(cluster, CONFIG)).splitlines() if "is detached" in each
+    ] == [
+        "# Volume db is detached, so its service is stopped.",
+        "# Volume office is detached, so its service is stopped. New hosts will start it.",
+    ]
+    output = await must(cluster, "volume create db 64M --attach n2 --if-not-exists")
+    assert cluster.attached_on("db") == "n2"
+    assert "skipped: only the creation of volume db, which exists already" in output
+
+
+@simulated(new_hosts)
+async def test_only_known_parameters_of_an_index_url_are_printed(cluster: SimCluster) -> None:
+    url = "postgresql://me@db.example/ext?sslmode=prefer"
+    await must(
+        cluster,
+        "objects create ext 128M --address 192.0.2.31/24 --no-standby --no-key"
+        f" --index '{url}&oauth_client_secret={SECRET}&options=-c%20token%3D{SECRET}'",
+    )
+    script = await must(cluster, CONFIG)
+    assert SECRET not in script
+    assert f"--index '{url}' --head" in script
+    assert "# Add the omitted parameters to --index" in script
 
 
 @simulated(new_hosts)
@@ -319,25 +378,47 @@ def test_standby_volumes_are_rebuilt_from_their_backups() -> None:
 
 
 @pytest.mark.parametrize(
-    ("stored", "arguments"),
+    "stored",
     [
-        ("vastskyctl volume set v --label a; echo $(b)", ["--label", "a;", "echo", "$(b)"]),
-        ("vastskyctl volume set v\necho a", None),
-        ("vastskyctl volume set --protect other", None),
-        ("vastskyctl volume set 'v", None),
-        ("vastskyctl volume set ", None),
-        ("vastskyctl volume delete v --yes", None),
-        ("# a\necho b", None),
+        "vastskyctl volume set v --label a; echo $(b)",
+        "vastskyctl volume set v\necho a",
+        "vastskyctl volume set --protect other",
+        "vastskyctl volume set v other --protect",
+        "vastskyctl volume set v --label",
+        "vastskyctl volume set v --follow other",
+        "vastskyctl volume set 'v",
+        "vastskyctl volume set ",
+        "vastskyctl volume attach v n1 --force",
+        "vastskyctl volume attach v --force",
+        "vastskyctl volume serve v --mount --mkfs",
+        "vastskyctl volume delete v --yes",
+        "vastskyctl backup schedule v --label prod --off",
+        "vastskyctl backup schedule v --label=prod --keep-last 1",
+        "vastskyctl backup schedule v --keep-last 1 other",
+        "vastskyctl share user add v a --password-file /any/file",
+        "vastskyctl share user add v a --password-file secrets/shares/../../file",
+        "vastskyctl share user add v a --password-file secrets/targets/nas/password",
+        "vastskyctl share adopt v --domain-join /any/file",
+        "# a\necho b",
+        "# a; echo b",
     ],
 )
-def test_lines_from_a_target_can_only_set_up_the_new_volume(
-    stored: str, arguments: list[str] | None
-) -> None:
-    (line,) = restored_commands([stored], "new")
-    assert commands_of(line) == ([["volume", "set", "new", *arguments]] if arguments else [])
+def test_lines_from_a_target_can_only_set_up_the_new_volume(stored: str) -> None:
+    assert restored_commands(
+        [stored, "vastskyctl volume set v --label 'a;$(b)'", stored], "new"
+    ) == (
+        "vastskyctl volume set new --label 'a;$(b)'",
+        "# Some lines of the backup are omitted, because they are not settings of this volume.",
+    )
+
+
+def test_comments_from_a_target_are_quoted_for_shells_without_comments() -> None:
+    stored = "# vastskyctl objects create s; echo $(b)"
+    assert restored_commands([stored], "new") == ("# vastskyctl objects create 's;' echo '$(b)'",)
 
 
 def test_lines_from_a_target_are_bounded() -> None:
-    lines = restored_commands(["# " + "x" * 1000] * 100, "new")
+    lines = restored_commands(["vastskyctl volume set v --label " + "x" * 1000] * 100, "new")
     assert sum(map(len, lines)) <= COMMANDS_LENGTH_MAX
     assert lines[-1] == "# Further commands are omitted."
+    assert restored_commands(lines, "new") == lines

@@ -20,6 +20,7 @@ REPOSITORIES_MAX: Final = 1000
 """How many repositories a run reports, and a target's record describes."""
 NAMES_MAX: Final = 8
 NAMESAKES_MAX: Final = 32
+FURTHER_COMMANDS: Final = "# Further commands are omitted."
 COMMANDS_LENGTH_MAX: Final = 32_768
 """For the commands in one backup. A share with 100 users needs half of it."""
 
@@ -73,7 +74,7 @@ def bounded_commands(lines: Iterable[str]) -> tuple[str, ...]:
     kept, length = list[str](), 0
     for line in lines:
         if (length := length + len(line) + 1) > COMMANDS_LENGTH_MAX:
-            return (*kept, "# Further commands are omitted.")
+            return (*kept, FURTHER_COMMANDS)
         kept.append(line)
     return tuple(kept)
 

@@ -15,7 +15,7 @@ from vastskyd.cli.connect import Client, ask_local
 from vastskyd.cli.job_wait import run_in_sequence, start_job
 from vastskyd.cli.notices import warn
 from vastskyd.cli.options import RequestOptions, not_empty, option
-from vastskyd.cli.outcome import outcome
+from vastskyd.cli.outcome import excused, outcome
 from vastskyd.cli.validation import validate
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.keys import load_hint
@@ -164,6 +164,8 @@ def or_attach(client: Client, name: str, head: str | None, *, dry_run: bool) -> 
             client.ask(request, requests.Done)
         else:
             run_in_sequence(client, [request])
+            message = f"only the creation of volume {name}, which exists already"
+            raise excused(ExistsError(message)) from None
         raise
 
 

@@ -13,9 +13,11 @@ from vastskyd.manager.derived.configuration.lines import (
     secret_file,
     text_of,
 )
+from vastskyd.manager.derived.configuration.services import MKFS_IF_NEW
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.model.cluster.backups import BackupTarget
 from vastskyd.model.cluster.failure_domains import FailureDomain
+from vastskyd.model.cluster.labels import DRIVER_LABELS
 from vastskyd.model.cluster.policies import VolumePolicy
 from vastskyd.model.cluster.records import (
     JOINING_ROLES,
@@ -30,8 +32,15 @@ from vastskyd.model.times import format_interval
 
 def cluster_lines(records: ClusterState) -> Iterator[str]:
     yield "#!/bin/sh"
+    yield comment(
+        "This script starts the services that it describes, even if they were stopped since."
+    )
+    yield comment(
+        f"Volumes with the label {' or '.join(DRIVER_LABELS)} belong to drivers, and are omitted."
+    )
     yield from map(comment, _prerequisites(records))
     yield "set -e"
+    yield from MKFS_IF_NEW
     yield from _settings(records)
     yield from _hosts(records)
     for _, target in sorted(records.backup_targets.items()):

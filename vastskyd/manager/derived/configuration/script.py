@@ -50,6 +50,7 @@ def _volume_lines(
     records, serving = context.records, volume.serving
     if not volumes.is_configured(volume) or main_of(records, volume):
         return
+    yield from services.detached_comment(context, volume)
     if volume.store is not None:
         yield from store_lines(context, volume, volume.store)
     elif volume.origin is not None:
@@ -70,11 +71,14 @@ def _group(context: PlanningContext, main: Volume) -> Iterator[str]:
     members = [main, *followers]
     options = {each.id: volumes.settings(records, each) for each in members}
     options[main.id] |= volumes.without_failover(members)
+    mkfs = {each.id: f"mkfs{n}" for n, each in enumerate(members) if services.is_formatted(each)}
     for each in members:
+        if each.id in mkfs:
+            yield services.mkfs_check(each, mkfs[each.id])
         head = home_of(context, main) if each is main else None
         yield volumes.creation(records, each, options[each.id], head)
     for each in (*followers, main):
-        yield from services.service(each, is_new=True)
+        yield from services.service(each, is_new=True, mkfs_variable=mkfs.get(each.id, ""))
     for each in members:
         yield from volumes.changes(each, options[each.id])
 

@@ -1,38 +1,62 @@
 """Writes the commands that serve a volume: over iSCSI, as a mount, or as a share."""
 
+import shlex
 from collections.abc import Iterator
+from typing import Final
 
 from vastskyd.manager.derived.configuration.lines import Options, command, comment, secret_file
 from vastskyd.manager.derived.configuration.volumes import shape, take
-from vastskyd.manager.rules.attachment.homes import home_of
+from vastskyd.manager.rules.attachment.homes import has_home, home_of
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.pools import is_thin
+from vastskyd.manager.state.services import is_stopped
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.cluster.serving import Serving, Share
 from vastskyd.model.cluster.shares import nfs_text
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import exact_size
 
+MKFS_IF_NEW: Final = (
+    comment("Only a volume that this run creates gets a file system. Exit code 3 is 'not found'."),
+    'mkfs_if_new() { vastskyctl volume show "$1" >/dev/null 2>&1 || [ $? != 3 ] || echo --mkfs; }',
+)
+"""On a volume that was restored or served before, `--mkfs` could replace a damaged file system."""
 
-def service(volume: Volume, *, is_new: bool) -> Iterator[str]:
-    """Yields the `volume serve` of an export or a mount.
 
-    Only a volume that `--mkfs` has formatted gets that option, which its cluster ignores from then
-    on. On any other, it could replace a damaged file system.
-    """
+def is_formatted(volume: Volume) -> bool:
+    """Returns whether its file system comes from `--mkfs`, rather than from its administrator."""
+    mount = volume.serving.mount if volume.serving else None
+    return mount is not None and (mount.create or mount.created)
+
+
+def mkfs_check(volume: Volume, variable: str) -> str:
+    """Returns the line that sets a variable to `--mkfs` or nothing. It precedes the creation."""
+    return f"{variable}=$(mkfs_if_new {shlex.quote(volume.name)})"
+
+
+def service(volume: Volume, *, is_new: bool, mkfs_variable: str = "") -> Iterator[str]:
+    """Yields the `volume serve` of an export or a mount."""
     if (serving := volume.serving) is None:
         return
-    mount = serving.mount
-    mkfs = is_new and mount is not None and (mount.create or mount.created)
-    lacks_file_system = is_new and mount is not None and not mkfs
+    lacks_file_system = is_new and serving.mount is not None and not mkfs_variable
     if lacks_file_system:
         yield comment(f"On new hosts, volume {volume.name} needs a file system or a restore.")
-    yield command(
-        "volume serve", volume.name, initiator=serving.initiators, mount=mount is not None,
-        mkfs=mkfs, mount_point=serving.path, mount_options=",".join(serving.mount_options),
+    line = command(
+        "volume serve", volume.name, initiator=serving.initiators, mount=serving.mount is not None,
+        mount_point=serving.path, mount_options=",".join(serving.mount_options),
         owner=serving.owner, unit=serving.units, address=serving.address, gateway=serving.gateway,
         host_network=serving.host_network, no_wait=lacks_file_system,
     )  # fmt: skip
+    yield f"{line} ${mkfs_variable}" if mkfs_variable else line
+
+
+def detached_comment(context: PlanningContext, volume: Volume) -> Iterator[str]:
+    """A share or store cannot be created without a head, so only this tells that it is stopped."""
+    if has_home(context, volume) and is_stopped(volume):
+        serving = volume.serving
+        starts = serving is not None and (serving.share is not None or serving.store is not None)
+        text = f"Volume {volume.name} is detached, so its service is stopped."
+        yield comment(f"{text} New hosts will start it." if starts else text)
 
 
 def on_heads(volume: Volume, head: NodeId | None, options: Options) -> Options:

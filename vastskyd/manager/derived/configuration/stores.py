@@ -1,6 +1,7 @@
 """Writes the commands that create an object store with its sets and keys."""
 
 from collections.abc import Iterator
+from typing import Final
 from urllib.parse import unquote, urlsplit
 
 from vastskyd.manager.derived.configuration.lines import (
@@ -22,6 +23,12 @@ from vastskyd.model.ids import NodeId
 from vastskyd.model.units import exact_size
 
 _FIRST_SET = 1
+_PUBLIC_PARAMETERS: Final = frozenset({
+    "application_name", "channel_binding", "connect_timeout", "dbname", "gssencmode", "host",
+    "hostaddr", "port", "require_auth", "sslcert", "sslcrl", "sslkey", "sslmode", "sslrootcert",
+    "target_session_attrs", "user",
+})  # fmt: skip
+"""The parameters of an index URL that hold no secret. Those for keys are file names."""
 
 
 def store_lines(context: PlanningContext, index: Volume, store: StoreSettings) -> Iterator[str]:
@@ -38,6 +45,8 @@ def store_lines(context: PlanningContext, index: Volume, store: StoreSettings) -
     head = _first_head(context, store, first, index)
     options = settings(records, index)
     heads = on_heads(index, head, options)
+    if {key for key, _ in _parameters(store)} - _PUBLIC_PARAMETERS - {"password"}:
+        yield comment("Add the omitted parameters to --index. They could contain secrets.")
     yield command(
         "objects create", name, exact_size(first_volume.usable_bytes), **_storage(first_volume),
         address=index.serving and index.serving.address, dns_name=store.dns_names,
@@ -103,13 +112,18 @@ def _part(
         yield comment(f"On new hosts, run afterwards: {command('volume move', volume.name, home)}")
 
 
+def _parameters(store: StoreSettings) -> list[tuple[str, str]]:
+    """Returns the name and the unchanged text of each parameter of the index URL."""
+    given = filter(None, urlsplit(store.index_url).query.split("&"))
+    return [(unquote(each.partition("=")[0]), each) for each in given]
+
+
 def _index(index: Volume, store: StoreSettings) -> Options:
     if not store.index_url:
         return {"index_size": exact_size(index.usable_bytes)}
-    parts = urlsplit(store.index_url)
-    given = parts.query.split("&")
-    public = [each for each in given if "password" not in unquote(each.partition("=")[0]).lower()]
-    has_password = parts.password is not None or public != given
+    given = _parameters(store)
+    public = [text for key, text in given if key in _PUBLIC_PARAMETERS]
+    has_password = urlsplit(store.index_url).password is not None or "password" in dict(given)
     return {
         "index": f"{shown_url(store.index_url)}?{'&'.join(public)}".removesuffix("?"),
         "index_password_file": has_password and secret_file("stores", store.name, "index-password"),
