@@ -211,6 +211,20 @@ async def test_the_monitor_spares_a_restart_by_hand(site):
 
 @pytest.mark.long
 @recipe
+async def test_the_monitor_spares_a_slow_shutdown(site):
+    stop = f"[Service]\nExecStop=rm /run/queries\nExecStop={gate(UNIT)}"
+    site.install(f"{UNIT}.d/stop.conf", stop)
+    await monitored(site)
+    with site.n2.closed_gate(UNIT):
+        site.n2.sh(f"systemctl restart --no-block {UNIT}")
+        site.n2.wait_for("[ ! -e /run/queries ]")
+        grows(site.n2, "/run/probes", 15)
+        assert (site.n2.shown(UNIT), kills(site.n2)) == ("deactivating", 0)
+    answers(site.n2)
+
+
+@pytest.mark.long
+@recipe
 async def test_the_monitor_spares_a_paused_service(site):
     await monitored(site)
     head = site.n2

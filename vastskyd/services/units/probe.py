@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 SERVED = Path("/run/vastsky/served")
 INVOCATIONS = Path("/run/systemd/units")
-_KILL_TIMEOUT_S = 60
+_SYSTEMCTL_TIMEOUT_S = 60
 
 
 class Service(NamedTuple):
@@ -42,6 +42,14 @@ def _invocation(unit: str) -> str:
     with suppress(OSError):
         return os.readlink(INVOCATIONS / f"invocation:{unit}")
     return ""
+
+
+def _is_active(unit: str) -> bool:
+    """A unit keeps its invocation ID while it stops, and systemd limits that time itself."""
+    command = ("systemctl", "show", "--value", "--property=ActiveState", "--", unit)
+    with suppress(subprocess.SubprocessError):
+        return subprocess.check_output(command, timeout=_SYSTEMCTL_TIMEOUT_S).strip() == b"active"
+    return False
 
 
 def _failure(command: list[str], timeout_s: float) -> str:
@@ -90,12 +98,12 @@ def _watch_one_run(options: argparse.Namespace) -> None:
         if not failure:
             deadline_s, failures = math.inf, 0
         elif deadline_s == math.inf:
-            failures += 1
+            failures = failures + 1 if _is_active(unit) else 0
         elif time.monotonic() >= deadline_s:
             sys.exit(f"{unit} has not answered since its start: {failure}; test the probe by hand")
     sys.stderr.write(f"{unit} does not answer: {failure}; killing it\n")
     command = ("systemctl", "kill", "--signal=KILL", "--", unit)
-    subprocess.run(command, check=False, timeout=_KILL_TIMEOUT_S)
+    subprocess.run(command, check=False, timeout=_SYSTEMCTL_TIMEOUT_S)
 
 
 def _positive(text: str) -> float:
