@@ -68,3 +68,13 @@ async def test_a_listed_job_whose_timer_cannot_fire_is_reported(site: Site) -> N
     assert f"use --unit with {TIMER} instead of {JOB}" in refusal
     await asyncio.sleep(2 * POLL_S)
     await site.reaches("failed", "n1")
+
+
+@pytest.mark.long
+@scheduled
+async def test_a_timer_that_is_listed_after_its_service_causes_no_cycle(site: Site) -> None:
+    install(site)
+    site.install(JOB, "[Service]\nExecStart=sleep infinity")
+    await site.serve(f"--unit {JOB} --unit {DB} --unit {TIMER}")
+    assert not {JOB, DB} & set(site.n1.shown(TIMER, "After").split())
+    assert [site.n1.shown(each) for each in (JOB, DB, TIMER)] == ["active"] * 3

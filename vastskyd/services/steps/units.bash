@@ -23,9 +23,13 @@ bind_units() {
         remove_drop_in "$path"
     done
     for unit in $UNITS; do
-        [[ -z ${jobs[$unit]:-} ]] || bind_unit "${jobs[$unit]}" "$previous" job
-        bind_unit "$unit" "$previous"
-        previous=$unit
+        if is_trigger "$unit"; then # it precedes its service, which may be listed before it
+            [[ -z ${jobs[$unit]:-} ]] || bind_unit "${jobs[$unit]}" "$previous" job
+            bind_unit "$unit" ''
+        else
+            bind_unit "$unit" "$previous"
+            previous=$unit
+        fi
     done
     keep_units_loaded
     reload_units
