@@ -496,3 +496,32 @@ def test_steps_before_the_previous_release_are_not_reported_as_applied(
         (host.directory / name).unlink()
     (served,) = host.do("served")
     assert (served != volume) == is_outdated
+
+
+def test_new_settings_reset_the_start_limit_even_if_their_first_attempt_fails(host):
+    reset = []
+
+    async def reset_failed(units):
+        reset.extend(units)
+
+    host.do("serve", SERVICE)
+    host.reset_failed = reset_failed
+    changed = replace(SERVICE, serving=replace(SERVICE.serving, gateway="192.0.2.1"))
+    host.running.remove("mount")
+    host.failing.add("mount")
+    with pytest.raises(DeviceError):
+        host.do("serve", changed)
+    host.failing.clear()
+    host.do("serve", changed)
+    host.do("serve", changed)
+    assert reset.count("db.service") == 1
+
+
+def test_fencing_kills_the_job_of_a_timer(host):
+    async def show(units, properties):
+        return {each: {"Triggers": "dump.service"} for each in units if each == "dump.timer"}
+
+    host.show = show
+    host.do("serve", replace(SERVICE, serving=replace(SERVICE.serving, units=("dump.timer",))))
+    host.do("disconnect", ID)
+    assert host.log[-2:] == ["kill dump.timer", "kill dump"]

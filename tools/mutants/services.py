@@ -7,6 +7,8 @@ _UNITS = "tests/stories/test_units.py"
 _HOLDERS = "tests/stories/test_holders.py"
 _OWNERS = "tests/services/test_owners.py"
 _PATHS = "tests/services/test_mount_points.py"
+_COMMANDS = "vastskyd/manager/commands"
+_PAUSED = "tests/sim/test_paused_services.py"
 
 MUTANTS = (
     mutant(
@@ -71,5 +73,68 @@ MUTANTS = (
         f"{_SERVED}/steps/mount.bash",
         ("|| check_parents", "|| true"),
         f"{_PATHS}::test_the_step_refuses_a_parent_that_others_can_modify",
+    ),
+    mutant(
+        "service-pause-allows-move",
+        "a move leaves a paused service down",
+        f"{_COMMANDS}/moves.py",
+        ("check_not_paused(context, volume)", "pass"),
+        f"{_PAUSED}::test_requests_that_would_stop_its_units_are_refused",
+    ),
+    mutant(
+        "service-pause-allows-maintenance",
+        "maintenance leaves a paused service down",
+        f"{_COMMANDS}/maintenance.py",
+        ("check_not_paused(context, volume)", "pass"),
+        f"{_PAUSED}::test_requests_that_would_stop_its_units_are_refused",
+    ),
+    mutant(
+        "service-pause-allows-replacement",
+        "the replacement of its head leaves a paused service down",
+        f"{_COMMANDS}/replacement.py",
+        ("check_not_paused(context, volume)", "pass"),
+        f"{_PAUSED}::test_requests_that_would_stop_its_units_are_refused",
+    ),
+    mutant(
+        "service-pause-allows-failover",
+        "the failover of a live head leaves a paused service down",
+        f"{_COMMANDS}/volumes.py",
+        ("check_not_paused(context, volume)", "pass"),
+        f"{_PAUSED}::test_requests_that_would_stop_its_units_are_refused",
+    ),
+    mutant(
+        "service-pause-allows-remount",
+        "new settings stop the units of a paused service",
+        f"{_COMMANDS}/mounts.py",
+        ("_apart_from_units(volume.serving) != _apart_from_units(serving)", "False"),
+        f"{_PAUSED}::test_requests_that_would_stop_its_units_are_refused",
+    ),
+    mutant(
+        "service-pause-ignores-followers",
+        "a follower's new mount stops the units of a paused service",
+        "vastskyd/manager/state/services.py",
+        ("main_of(context.records, volume) or volume", "volume"),
+        f"{_PAUSED}::test_a_follower_can_be_mounted_but_not_unmounted",
+    ),
+    mutant(
+        "service-pauses-while-moving",
+        "a pause during a planned move leaves the service down",
+        f"{_COMMANDS}/mounts.py",
+        ("request.paused and _has_planned_move(context, volume)", "False"),
+        f"{_PAUSED}::test_it_cannot_be_paused_during_a_planned_move",
+    ),
+    mutant(
+        "service-probe-kills-a-shutdown",
+        "the probe kills a database that is shutting down cleanly",
+        f"{_SERVED}/units/probe.py",
+        (" if _is_active(unit) else 0", ""),
+        "tests/stories/test_from_pacemaker.py::test_the_monitor_spares_a_slow_shutdown",
+    ),
+    mutant(
+        "service-job-survives-fencing",
+        "a timer's job keeps running on a fenced head",
+        f"{_SERVED}/target.py",
+        ("await triggers.kill_jobs(volume.serving.units, self.systemd)", "pass"),
+        "tests/services/test_served.py::test_fencing_kills_the_job_of_a_timer",
     ),
 )

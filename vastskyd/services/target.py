@@ -314,6 +314,9 @@ class ServedVolumes:
         if (old := directory.applied()) and plan.changes_owner(old.volume, volume):
             files["new-owner"] = ""  # for owners.py, if the volume has no record of its owner
         old = await self._stop_outdated(old, volume, remounts=remounts)
+        # Before the settings are saved, because a retry no longer sees that they have changed.
+        if volume.serving.mount and (old is not None or volume.serving.units):
+            await self.systemd.reset_failed(plan.to_reset(old.volume if old else None, volume))
         directory.clear_problem()
         directory.save(Applied(volume, complete=False), files)
         self._objects(volume.volume).save(volume)
@@ -447,7 +450,6 @@ class ServedVolumes:
         late_failures = await self._complete_mount(old, volume) if grows_first else []
         if old is not None or volume.serving.units:
             self._polled.forget(plan.units(volume))
-            await self.systemd.reset_failed(plan.to_reset(old.volume if old else None, volume))
         elif volume.serving.address and "index" in objects.steps(volume.objects):
             await self._start_before_index(volume)
         if plan.adds_address_first(volume):

@@ -48,7 +48,7 @@ def maintain_node(context: PlanningContext, request: MaintainNode) -> Job:
         raise NotYetError
     if not (request.force or request.shutting_down):
         for volume in attached_to(context, node):
-            check_not_paused(volume, "add --force, which leaves its units stopped")
+            check_not_paused(context, volume)
     if not request.shutting_down:
         check_not_held(node)
         if _gives_up_manager_role(context, node, force=request.force):

@@ -9,6 +9,7 @@ from vastskyd.manager.commands.service_checks import (
     checked_gateway,
 )
 from vastskyd.manager.commands.service_heads import ensure_failover
+from vastskyd.manager.rules.attachment.move_state import MovePhase, move_of
 from vastskyd.manager.rules.readiness import has_differing_owner
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.groups.members import main_of
@@ -30,6 +31,7 @@ from vastskyd.model.cluster.serving import (
 )
 from vastskyd.model.errors import BusyError, ConflictError, InvalidError
 from vastskyd.model.mount_points import checked_mount_options
+from vastskyd.model.protocol import previous_release
 
 
 def serve_mount(context: PlanningContext, request: ServeMount) -> None:
@@ -41,12 +43,13 @@ def serve_mount(context: PlanningContext, request: ServeMount) -> None:
     if changed == volume:
         return
     if volume.serving and _apart_from_units(volume.serving) != _apart_from_units(serving):
-        check_not_paused(volume)  # the change could stop units that nothing would start again
+        check_not_paused(context, volume)
     if serving.path and not (volume.serving and volume.serving.path == serving.path):
         check_new_path(context, changed, serving.path)
     if trigger := next(filter(is_trigger, serving.units), ""):
         check_upgraded(context, f"the unit {trigger}")
         require_this_release(context)
+        _check_first_trigger(context, volume, trigger)
     if volume.serving and not _owner(serving) and has_differing_owner(context, volume):
         owner = _owner(volume.serving)
         context.warnings.append(
@@ -58,6 +61,17 @@ def serve_mount(context: PlanningContext, request: ServeMount) -> None:
     message += f" with {', '.join(serving.units)}" if serving.units else ""
     context.event(Severity.INFO, "volume-served", volume.id, message)
     ensure_failover(context, volume)
+
+
+def _check_first_trigger(context: PlanningContext, volume: Volume, trigger: str) -> None:
+    """Only the head knows which release has mounted the volume."""
+    old = volume.serving
+    if old and volume.user_attachment() and not previous_release.cannot_bind(old.units):
+        check_not_paused(context, volume)
+        context.warnings.append(
+            f"if volume {volume.name} has stayed mounted since release 0.10.0, {trigger} requires"
+            " a new mount, which restarts its units"
+        )
 
 
 def _apart_from_units(serving: Serving) -> Serving:
@@ -82,6 +96,11 @@ def set_paused(context: PlanningContext, request: SetPaused) -> None:
             f"volume {volume.name} is being mounted with new settings, which may yet be undone",
             hint="repeat the command when its services have started",
         )
+    if request.paused and _has_planned_move(context, volume):
+        raise BusyError(
+            f"volume {volume.name} has a planned move, after which no unit would start",
+            hint="repeat the command after the move, or after the maintenance of its head",
+        )
     serving = msgspec.structs.replace(serving, paused=request.paused)
     context.records.update(volume, serving=serving, remount=None)
     if request.paused:
@@ -89,6 +108,16 @@ def set_paused(context: PlanningContext, request: SetPaused) -> None:
         context.event(Severity.INFO, "service-paused", volume.id, message)
     else:
         context.event(Severity.INFO, "service-resumed", volume.id, f"volume {volume.name} resumes")
+
+
+def _has_planned_move(context: PlanningContext, volume: Volume) -> bool:
+    """A service that has failed on its new head can be paused for a repair."""
+    if (move := move_of(volume)) and move.planned and move.phase is not MovePhase.FAILED:
+        return True
+    node = context.records.nodes.get(volume.attachment.head) if volume.attachment else None
+    if node is None or node.maintenance is None or node.maintenance.stopped:
+        return False
+    return bool(volume.standby) and volume.id not in node.maintenance.stays
 
 
 def _placement(serving: Serving | None) -> tuple[str, tuple[str, ...]]:

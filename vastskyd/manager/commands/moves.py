@@ -52,7 +52,7 @@ def move_volume(context: PlanningContext, request: MoveVolume) -> Job:
 
 
 def _check_movable(context: PlanningContext, volume: Volume, on: Attachment, head: Node) -> None:
-    check_not_paused(volume)
+    check_not_paused(context, volume)
     has_failed = failed_attempt(on) and not (volume.shared or on.then)
     is_settled = on.state is AttachmentState.ATTACHED or has_failed
     is_awaited = volume.shared and context.running_jobs(JobKind.ATTACH, subject=volume.id)

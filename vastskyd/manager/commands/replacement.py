@@ -16,6 +16,7 @@ from vastskyd.manager.rules.hosts.nodes import fence_head
 from vastskyd.manager.rules.hosts.switch_off import attached_to, obstacles, stuck_data, used_on
 from vastskyd.manager.state.context import DEAD_S, PlanningContext
 from vastskyd.manager.state.groups.members import main_of
+from vastskyd.manager.state.services import check_not_paused
 from vastskyd.manager.state.space.racks import spread
 from vastskyd.manager.state.space.shortage import list_names
 from vastskyd.manager.state.uses import staying_users
@@ -79,6 +80,8 @@ def _change_managers(context: PlanningContext, node: Node, first: NodeId | None)
 def _check_movable(context: PlanningContext, node: Node) -> None:
     """Refuses what could not move, and warns of what may not."""
     volumes = [each for each in attached_to(context, node) if each.user_attachment()]
+    for volume in () if context.is_dead(node.id) else volumes:
+        check_not_paused(context, volume)
     reasons = list(stuck_data(context, node))
     if names := [each.name for each in volumes if not successors(context, each, None)]:
         reasons.append(f"no other head can take over {list_names(names)}")

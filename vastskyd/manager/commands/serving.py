@@ -9,6 +9,7 @@ from vastskyd.manager.commands.service_checks import checked_address
 from vastskyd.manager.commands.service_heads import ensure_failover
 from vastskyd.manager.commands.uses import check_not_shared_and_served
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.services import check_not_paused
 from vastskyd.model.api.requests import ServeVolume, StopServing
 from vastskyd.model.api.views import ServedAt
 from vastskyd.model.cluster.events import Severity
@@ -76,6 +77,8 @@ def stop_serving(context: PlanningContext, request: StopServing) -> None:
             hint=f"`vastskyctl volume detach {volume.name}` stops it; `vastskyctl share delete"
             f" {volume.name} --keep-volume` removes it with its users",
         )
+    if volume.serving.mount is not None and not volume.serving.units:
+        check_not_paused(context, volume)
     context.records.update(volume, serving=None, remount=None, exported=volume.has_initiator_data)
     how = " by iSCSI" if volume.serving.mount is None else ""
     message = f"volume {volume.name} is no longer served{how}"

@@ -15,6 +15,7 @@ from vastskyd.manager.commands.uses import check_not_shared_and_served
 from vastskyd.manager.rules.attachment.homes import has_home
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.groups.members import followers_of
+from vastskyd.manager.state.services import check_not_paused
 from vastskyd.manager.state.space.sector_sizes import differing_disks, sector_bytes
 from vastskyd.manager.state.support import check_heads, check_support
 from vastskyd.manager.state.volumes import check_detached, check_name_free
@@ -70,6 +71,8 @@ def rename_volume(context: PlanningContext, request: requests.RenameVolume) -> N
             f" {volume.serving.mount_point(volume.name)}",
             hint=f"remove its units: `vastskyctl volume serve {volume.name} --mount --no-units`",
         )
+    if volume.serving is not None and volume.serving.mount and not volume.serving.path:
+        check_not_paused(context, volume)  # its mount point changes
     change_volume(context, volume, name=name)
     message = f"volume {volume.name} is now named {name}"
     context.event(Severity.INFO, "volume-renamed", volume.id, message)

@@ -53,7 +53,7 @@ from vastskyd.manager.state.older_legs import (
     newer_absent_legs,
     older_legs_step,
 )
-from vastskyd.manager.state.services import how_to_detach
+from vastskyd.manager.state.services import check_not_paused, how_to_detach
 from vastskyd.manager.state.space.capacity import VOLUME_MIN_BYTES, check_guest_size, rounded_size
 from vastskyd.manager.state.space.geometry import wanted_geometry
 from vastskyd.manager.state.space.new_segments import place_new, place_widest
@@ -269,6 +269,8 @@ def failover_volume(context: PlanningContext, request: FailoverVolume) -> Job:
             f"volume {volume.name} is on {target} already",
             hint=f"name another head: `vastskyctl volume failover {volume.name} HEAD`",
         )
+    if context.node_status[attachment.head].online and attachment.state is AttachmentState.ATTACHED:
+        check_not_paused(context, volume)
     head = context.records.node(target)
     check_attachable(context, head, volume)
     if needs_alignment_check(volume):

@@ -55,12 +55,20 @@ def _service_errors(context: PlanningContext, volume: Volume) -> Iterator[Proble
         hints = [failure_hint(context, volume), follower_hint(context, volume)]
         message = f"volume {volume.name} does not run on {volume.attachment.head}: {failure}"
     elif failure := mount_problem(context, volume):
-        hints = [failure_hint(context, volume)]
+        hints = [failure_hint(context, volume), _start_limit_hint(volume, failure)]
         message = f"volume {volume.name} is not served on {volume.attachment.head}: {failure}"
     else:
         return
     error = _error(volume, ProblemKind.SERVICE_FAILED, message, "; ".join(filter(None, hints)))
     yield with_group_cause(context, volume, error)
+
+
+def _start_limit_hint(volume: Volume, failure: str) -> str:
+    """At the start limit, systemd may keep reporting the result of the unit's last run."""
+    for unit in volume.serving.units if volume.serving else ():
+        if f"{unit} has failed" in failure:
+            return f"if the unit has reached its start limit, run `systemctl reset-failed {unit}`"
+    return ""
 
 
 def with_group_cause(context: PlanningContext, volume: Volume, problem: Problem) -> Problem:

@@ -3,6 +3,7 @@
 from vastskyd.manager.state.absences import awaits_start
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.groups.members import main_of
 from vastskyd.manager.state.leg_status import volume_status
 from vastskyd.model.cluster.records import Attachment, AttachmentState, Volume, VolumeState
 from vastskyd.model.cluster.serving import ServiceState
@@ -51,10 +52,11 @@ def resume_command(volume: Volume) -> str:
     return f"`vastskyctl volume serve {volume.name} --resume`"
 
 
-def check_not_paused(volume: Volume, alternative: str = "") -> None:
-    if is_paused(volume):
-        hint = f"run {resume_command(volume)}{alternative and ', or '}{alternative}"
-        raise ConflictError(f"volume {volume.name} is paused", hint=hint)
+def check_not_paused(context: PlanningContext, volume: Volume) -> None:
+    """Refuses a request that would stop units which nothing starts again. A main volume's units
+    also stop with the mounts of its followers."""
+    if is_paused(main := main_of(context.records, volume) or volume):
+        raise ConflictError(f"volume {main.name} is paused", hint=f"run {resume_command(main)}")
 
 
 def is_stopped(volume: Volume) -> bool:
