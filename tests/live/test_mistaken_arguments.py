@@ -33,6 +33,7 @@ MISTAKES = [
     ("volume detach data data@typo", 3, "typo"),
     ("volume delete --yes idle typo", 3, "typo"),
     ("volume delete --yes data@monday typo", 3, "typo"),
+    ("volume move --home data typo", 3, "typo"),
     ("volume scrub data typo", 3, "typo"),
     ("volume snapshot data@new typo@new", 3, "typo"),
     ("snapshot create data tuesday", 3, "data@tuesday"),

@@ -114,7 +114,9 @@ def test_new_requests_and_fields_are_listed_in_previous_release_py() -> None:
         known = released.get(kind.__name__, list(kind))  # a new enum is in a new field
         new |= {f"{kind.__name__}.{each.value}" for each in kind if each not in known}
     retried = {f"Join.{name}" for name in previous_release.JOIN_WITHOUT_LEVEL}
-    assert new - retried == previous_release.NEW, "see model/protocol/previous_release.py"
+    # A waiting client only echoes the job that it has seen, and unknown members of it are ignored.
+    echoed = {each for each in new if each.startswith("Job.")}
+    assert new - retried - echoed == previous_release.NEW, "see model/protocol/previous_release.py"
 
 
 def test_only_a_join_carries_a_user_request_inside_another_message() -> None:

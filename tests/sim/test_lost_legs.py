@@ -107,6 +107,8 @@ async def test_parity_leg_that_only_md_knows_as_stale(cluster: SimCluster) -> No
     await fill(cluster, step=1)
     cluster.world.power_cut("h2")
     cluster.world.power_cut(min({"s1", "s2", "s3"} - {spare}))
+    peers = cluster.world.daemons["h1"].ports.peers
+    await cluster.until("h2 is unreachable", 10, lambda: "h2" not in peers.connected())
     cluster.world.heal()
     for force, step in ((False, FORCE), (True, DELETE)):
         attach = requests.AttachVolume(volume="v", head="h1", force=force)

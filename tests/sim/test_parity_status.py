@@ -147,5 +147,5 @@ async def test_a_rebuilt_leg_counts_as_redundant_only_when_it_is_in_sync(
         while (view := await cluster.volume("v")).health != "redundant":
             states |= {leg.state for leg in view.segments[0].legs}
             await asyncio.sleep(0.002)
-    assert view.tolerated_failures == 1
+    assert {leg.state for leg in view.segments[0].legs} == {"in-sync"}
     assert "joining" in states
