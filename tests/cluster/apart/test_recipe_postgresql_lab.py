@@ -28,7 +28,7 @@ from tools.cluster.cluster import Cluster, eventually
 
 pytestmark = pytest.mark.lab
 
-STOPPING = Recipe("services.md", "Stopping a service", {"my-db.service": UNIT, "\n# ": "\n"})
+STOPPING = Recipe("services.md", "Upgrading or stopping a service", {"\n# ": "\n"})
 
 
 @pytest.fixture(scope="module")
@@ -52,13 +52,13 @@ def test_the_recipe_gives_a_database(cluster: Cluster) -> None:
 
 
 def test_it_stays_stopped_for_an_upgrade(cluster: Cluster) -> None:
-    stop, start = STOPPING.blocks(0)
-    cluster[FIRST].run(stop, LIMIT_S)
+    pause = STOPPING.blocks(0)[0].splitlines()[0]
+    cluster[FIRST].run(f"{pause} && systemctl stop {UNIT}", LIMIT_S)
     try:
         state = cluster[FIRST].run(f"sleep 11; {BIN}/pg_controldata /srv/vastsky/db/data", 60)
         assert "shut down" in state.stdout
     finally:
-        cluster[FIRST].run(start, LIMIT_S)
+        cluster[FIRST].run(pause.replace("--pause", "--resume"), LIMIT_S)
     assert rows(cluster) == 0
 
 
