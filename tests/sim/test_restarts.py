@@ -111,7 +111,7 @@ async def crash(cluster: SimCluster, head: str) -> None:
 
 async def crash_and_boot_without_vastskyd(cluster: SimCluster, head: str) -> None:
     cluster.world.power_cut(head)
-    await asyncio.sleep(2)
+    await asyncio.sleep(3.1)  # a heartbeat is missed, but there is no verdict yet
     cluster.world.power_on(head)
 
 
