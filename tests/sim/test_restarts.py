@@ -164,7 +164,7 @@ def test_failure_is_not_taken_for_a_restart(failure: Failure) -> None:
     async def body(cluster: SimCluster) -> None:
         head = await attach(cluster)
         await failure(cluster, head)
-        await fails_over(cluster, head, 9)
+        await fails_over(cluster, head, 12)
 
     simulate(body, three_managers)
 

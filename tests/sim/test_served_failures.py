@@ -365,6 +365,6 @@ async def test_a_daemon_without_a_desired_state_withdraws_only_for_held_writes(
     assert (steps.running, steps.reachable) == (True, not is_isolated)
     cluster.world.heal()
     await write
+    await cluster.until("the address is back", 5, lambda: steps.reachable)
     await until_state(cluster, "serving")
-    assert steps.reachable
     assert not cluster.world.plan.times("stop")
