@@ -12,6 +12,7 @@ from tests.sim.pair.site import PairSite
 from tests.sim.served import ADDRESS, UNIT, steps_on
 from tests.sim.shapes import simulate, simulated
 from tests.tiers import long_except
+from vastskyd.manager.service import Manager
 from vastskyd.model.api import requests
 from vastskyd.model.protocol.levels import LEVEL
 from vastskyd.services.neighbours import ROUNDS_S
@@ -218,7 +219,9 @@ async def test_only_the_first_false_alarm_moves_a_service(cluster, kind: str) ->
 
 
 @simulated(steady)
-async def test_new_leader_learns_of_a_false_alarm_before_it_moves_a_service(cluster) -> None:
+async def test_new_leader_learns_of_a_false_alarm_before_it_moves_a_service(
+    cluster, monkeypatch
+) -> None:
     await must(cluster, f"volume create v 8M --standby {LEADER} --attach {FOLLOWER}")
     await must(cluster, f"volume serve v {SERVICE}")
     await must(cluster, f"volume set v --standby {LEADER} --standby {FOLLOWER} --standby {THIRD}")
@@ -226,6 +229,14 @@ async def test_new_leader_learns_of_a_false_alarm_before_it_moves_a_service(clus
     await cut_off(cluster, FOLLOWER, 5)
     assert await owners_later(cluster) == [LEADER]
     await asyncio.sleep(30)
+    route = Manager.route
+
+    async def reports_late(manager, peer, request):
+        if peer == FOLLOWER and not manager.status_of(peer).seen:
+            await asyncio.sleep(1)
+        return await route(manager, peer, request)
+
+    monkeypatch.setattr(Manager, "route", reports_late)
     await cut_off(cluster, LEADER, 6)
     assert await owners_later(cluster) == [LEADER]
 
@@ -309,14 +320,11 @@ def test_standby_manager_is_not_powered_off_any_sooner() -> None:
 
 @simulated(steady)
 async def test_verdict_ends_when_the_head_connects_again(cluster) -> None:
-    """Otherwise the following restart of its vastskyd would count as a silence."""
-    await add(cluster, "log", FOLLOWER, PLAIN)
-    await serve(cluster)
+    await settle(cluster)
+    silences = cluster.members[LEADER].manager.silences
     await cut_off(cluster, FOLLOWER, 4.5)
-    await asyncio.sleep(2)
-    await cluster.ask(requests.SetStandby(volume="log", heads=()))
-    cluster.world.kill_daemon(FOLLOWER, 2)
-    assert await owners_later(cluster) == [FOLLOWER]
+    assert silences.timeout_s(FOLLOWER)
+    await cluster.until("it has no verdict", 2, lambda: silences.timeout_s(FOLLOWER) is None)
 
 
 @simulated(steady)

@@ -50,7 +50,7 @@ MUTANTS = (
     ),
     mutant(
         "silence-outlives-session",
-        "a restart of vastskyd counts as the silence that preceded it",
+        "a verdict still counts at the end of the host's next session",
         _SILENCES,
         ("self._timeouts_s.pop(node, None)", "pass"),
         _TESTS + "verdict_ends_when_the_head_connects_again",
