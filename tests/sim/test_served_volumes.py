@@ -60,6 +60,8 @@ async def test_failover_needs_the_network_only_for_a_floating_address(
     await cluster.ask(requests.SetStandby(volume="v", heads=(NodeId("h1"),)))
     await serve(cluster, address=address)
     await cluster.attach(head="h2")
+    status_of = cluster.members["h1"].manager.status_of
+    await cluster.until("h1 reports it", 60, lambda: status_of("h1").networks == standby.networks)
     cluster.world.power_cut("h2")
     if address:
         await asyncio.sleep(60)

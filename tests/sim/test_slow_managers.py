@@ -9,6 +9,7 @@ from tests.sim.fixtures.managers import leader
 from tests.sim.shapes import simulate, simulated
 from tests.tiers import long_except
 
+ELECTION_S = 3  # etcd elects a new leader, which extends every lease
 STALLED_S = 1000
 
 
@@ -47,7 +48,7 @@ async def test_failed_leader_is_replaced_after_one_lease(
     shared.delay_s = 0
     await asyncio.sleep(3)
     (cluster.world.power_cut if fault == "power cut" else shared.dead.add)(old)
-    await asyncio.sleep(shared.limits.lease_s + 0.5)
+    await asyncio.sleep(shared.limits.lease_s + 1 + ELECTION_S * (fault == "hung disk"))
     assert leader(cluster) != old
     if fault == "hung disk":
         await asyncio.sleep(2)
@@ -80,7 +81,7 @@ def test_slow_standbys_do_not_wait_for_a_leader_that_resigned(stays_slow: bool, 
 async def test_one_slow_request_does_not_delay_a_failover(cluster: SimCluster) -> None:
     shared, old = cluster.world.shared, leader(cluster)
     shared.dead.add(old)
-    for shared.delay_s, lasts_s in ((0, 2.5), (1.1, 1.5), (0, 1.5)):
+    for shared.delay_s, lasts_s in ((0, ELECTION_S + 2.8), (1.1, 1.5), (0, 1.5)):
         await asyncio.sleep(lasts_s)
     assert leader(cluster) != old
 

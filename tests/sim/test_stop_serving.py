@@ -24,7 +24,8 @@ SETTINGS = {
     "iscsi": "--initiator iqn.2026-01.org.example:a --initiator eui.0123456789abcdef"
     f" --address {ADDRESS}",
 }
-NOT_SETTINGS = {"--force-address",
+NOT_SETTINGS = {
+    "--pause", "--resume", "--force-address",
     "--no-address", "--no-units", "--mkfs", "--no-wait", "--stop", "-y", "--dry-run",
     "--idempotency-key", "--json",
 }  # fmt: skip

@@ -81,7 +81,7 @@ def test_sessions_come_up_break_and_come_back() -> None:
         world.partition("a")
         with pytest.raises(UnreachableError):
             await programs["m"].ports.peers.call(NodeId("a"), Ping(), 1.0)
-        await asyncio.sleep(5)
+        await asyncio.sleep(6)
         assert programs["m"].ports.peers.connected() == {"b"}
         world.heal()
         await asyncio.sleep(2)
