@@ -97,11 +97,11 @@ async def test_returning_store_is_renamed_if_its_name_is_in_use(cluster):
 async def test_lost_store_is_given_up_with_the_suggested_commands(site):
     await settle_on(site, *HOSTS)
     await site.do(requests.MaintainNode(node="n3"))
-    await site.do(new_store(head="n1", standby=("n2",), copies=2))
-    await site.ask(requests.ResumeNode(node="n3"))
+    await site.do(new_store(head="n1", standby=("n2",)))
     await copied(site, *HOSTS)
     power_cut(site, "n1", "n2")
     await recover_on(site, "n3")
+    await site.ask(requests.ResumeNode(node="n3"))
     for node in ("n1", "n2"):
         await site.ask(requests.FailNode(node=node))
     for name in ("media-set-1", "media-index", "media-index"):
