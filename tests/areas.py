@@ -54,8 +54,8 @@ AREAS = {
         "kernel[thin] /test_at_rest_",
     ),
     "transports": Area(
-        "vastskyd/transports/ vastskyd/services/target.py connections.py vastsky-export@"
-        " volume_server.py serving.py queue_set",
+        "vastskyd/transports/ vastskyd/services/target.py vastskyd/services/monitor.py"
+        " connections.py vastsky-export@ volume_server.py serving.py queue_set",
         "kernel[transports] /test_transports_ /test_serve_ /test_fio_ /test_matrix_network_"
         " /test_durability /test_queue_settings_",
     ),

@@ -48,8 +48,8 @@ class Host:
     def do(self, method, *arguments):
         """Each call is made by a new vastskyd."""
         self.log = []
-        target = ServedVolumes(self, self, self.root, self.root / "proc", self.root / "sys")
-        target.interfaces = lambda: self.addresses
+        proc, sys = self.root / "proc", self.root / "sys"
+        target = ServedVolumes(self, self, self.root, proc, sys, lambda: self.addresses)
         return asyncio.run(getattr(target, method)(*arguments))
 
     async def job(self, verb, units, extra_s=0.0):

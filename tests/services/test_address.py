@@ -160,7 +160,9 @@ class Link(Host):
     def __init__(self, root):
         super().__init__(root)
         self.is_up, self.sent = True, []
-        self.target = ServedVolumes(self, self, root, interfaces=lambda: self.addresses)
+        self.target = ServedVolumes(
+            self, self, root, root / "proc", interfaces=lambda: self.addresses
+        )
 
     async def job(self, verb, units, extra_s=0.0):
         await super().job(verb, units)
@@ -203,7 +205,6 @@ async def test_a_failed_announcement_is_reported_and_repeated(link, monkeypatch)
 
 @pytest.mark.parametrize("volume", [ISCSI, SHARE], ids=["host", "namespace"])
 async def test_a_lost_carrier_is_reported_and_restarts_nothing(link, volume):
-    link.target.proc = link.root / "proc"
     await link.target.serve(volume)
     await link.count()
     link.is_up = False

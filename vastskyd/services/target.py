@@ -5,7 +5,7 @@ network namespace, where its firewall and routes apply. Other services get a nam
 """
 
 import asyncio
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -14,7 +14,7 @@ import msgspec
 
 from vastskyd.kernel.networks import Interface, interfaces, linked_networks, networks
 from vastskyd.model.api.views.shares import ShareSession
-from vastskyd.model.cluster.objects.services import LocatedVersion, ObjectService
+from vastskyd.model.cluster.objects.services import LocatedVersion
 from vastskyd.model.cluster.serving import blank_check_s
 from vastskyd.model.errors import BusyError, DeviceError, VastskyError
 from vastskyd.model.ids import VolumeId
@@ -49,16 +49,15 @@ from vastskyd.services import (
 from vastskyd.services.announcer import Announcement
 from vastskyd.services.directory import ROOT, Applied, SettingsDirectory
 from vastskyd.services.guards import Guards
+from vastskyd.services.monitor import Monitor
 from vastskyd.services.needs import accounts, unmet
 from vastskyd.services.turns import Turns
 from vastskyd.services.units import idle_units, progress, skipped_units, triggers
 from vastskyd.services.units.polled_units import INVOCATIONS, PolledUnits
-from vastskyd.services.units.systemd import Systemd, UnitState
+from vastskyd.services.units.systemd import Systemd
 from vastskyd.transports.iscsi.volume_target import IscsiVolumes
 
 _IN_KERNEL = ("device", "serving", "discards")
-_TARGET_LOST = "another program has removed or changed the iSCSI target"
-_LINK_LOST = "the address was removed together with the head's network interface"
 
 
 @dataclass(eq=False)
@@ -77,6 +76,9 @@ class ServedVolumes:
 
     def __post_init__(self) -> None:
         self._polled = PolledUnits(self.systemd, self.invocations, self.proc)
+        self._monitor = Monitor(
+            self.iscsi, self._polled, self.root, self.proc, self.sys, self.interfaces
+        )
         self._turns = Turns(self.proc)
         self._guards = Guards(self.systemd, self.root, self.proc)
 
@@ -121,90 +123,11 @@ class ServedVolumes:
             return ServiceStatus(disconnected=applied is not None)
         if applied.volume.serving.address and directory.has("announced"):
             self._announcement(applied.volume).send()
-        states = await self._polled.states(plan.managed(applied.volume, plan.units(applied.volume)))
-        states = skipped_units.excuse(applied.volume.serving.managed_units, states)
-        mount = states.get(plan.unit("mount", volume))
-        mounted = mount is not None and mount.running and directory.has("mounted")
-        if self._has_lost_link(applied.volume, states):
-            return msgspec.structs.replace(progress.undone(_LINK_LOST), mounted=mounted)
-        if mounted and (problem := file_system.problem(applied.volume, self.proc, self.sys)):
-            return ServiceStatus(mounted=True, problem=problem)
-        if undone := await self._undone(applied, states):
-            return msgspec.structs.replace(undone, mounted=mounted)
-        failed = [
-            f"{name} {state.failure}; `journalctl -u {name}` has its log"
-            for name, state in states.items()
-            if state.failure
-        ]
-        has_space = mounted and applied.volume.serving.store is None
-        logins = smb_domain.problem(applied.volume, directory.path)
-        has_acls = mounted and applied.volume.serving.domain is not None
-        unannounced = self._announcements[volume].problem if volume in self._announcements else ""
-        addresses = self._addresses(applied.volume, states)
-        unreachable = addresses.lasting_problem() or unannounced
-        starting = any(state.starting for state in states.values())
-        is_excused = starting or directory.has("unusable")
-        status = ServiceStatus(
-            mounted=mounted,
-            starting=starting,
-            interruptions=progress.interruptions(states),
-            stopped=not (is_excused or all(state.running for state in states.values())),
-            ready=all(state.running for state in states.values())
-            and self._is_reachable(applied)
-            and logins is not None
-            and not await self._is_target_outdated(applied)
-            and (mounted or mount is None),
-            problem=(directory.problem() or failed[0]) if failed else unreachable or logins or "",
-            space=file_system.space(applied.volume, self.proc) if has_space else (0, 0),
-            old_acls=has_acls and not directory.has("acls-inherited"),
-            address_warning=addresses.warning(),
-            idle=await idle_units.problem(applied.volume, states, self._polled, self.proc)
-            or await idle_units.silenced(applied.volume, states, self._polled),
-        )
-        service = applied.volume.objects
-        return await self._with_gateway(volume, service, status) if service else status
+        return await self._monitor.status(applied, self._announcements.get(volume))
 
     async def pending(self, volume: VolumeId) -> PendingStep | None:
         applied = self._directory(volume).applied()
         return None if applied is None else await progress.pending(applied.volume, self.systemd)
-
-    def _is_reachable(self, applied: Applied) -> bool:
-        serving = applied.volume.serving
-        # vastskyd may have stopped before the announcement. `served` reports that for a mount.
-        is_started = applied.complete or serving.mount is not None
-        directory = self._directory(applied.volume.volume)
-        has_address = directory.has("announced") and not directory.lacks_reload(serving)
-        return not serving.address or (has_address and is_started)
-
-    async def _undone(
-        self, applied: Applied, states: Mapping[str, UnitState]
-    ) -> ServiceStatus | None:
-        """Describes what another program has changed although all units run."""
-        volume = applied.volume
-        if not (applied.complete and all(state.running for state in states.values())):
-            return None
-        if volume.serving.mount is None and not await self.iscsi.is_intact(volume):
-            return progress.undone(_TARGET_LOST, disconnected=True)
-        problem = self._addresses(volume, states).repairable_problem()
-        problem = problem or host_state.leases_problem(volume, self.proc)
-        if not problem:
-            return None
-        # These repairs restart no server.
-        return ServiceStatus(problem=problem, interruptions=progress.interruptions(states))
-
-    async def _is_target_outdated(self, applied: Applied) -> bool:
-        volume = applied.volume
-        if volume.serving.mount is not None:
-            return False
-        discards = any(each.discards for each in volume.disks)
-        return not applied.complete or (discards and await self.iscsi.lacks_unmap(volume))
-
-    def _addresses(
-        self, volume: ServedVolume, states: Mapping[str, UnitState]
-    ) -> host_state.AnnouncedAddresses:
-        pids = [states[each].pid for each in plan.in_namespace(volume) if each in states]
-        directory = self._directory(volume.volume)
-        return host_state.AnnouncedAddresses(volume, directory, self.interfaces, self.proc, pids)
 
     async def _restore_leases(self, volume: ServedVolume) -> None:
         """Unless the server runs, vastsky-leases.service has yet to save the host's own value."""
@@ -213,33 +136,8 @@ class ServedVolumes:
         if is_enabled and (await self.systemd.states([nfs]))[nfs].running:
             host_state.disable_leases(self.proc)
 
-    async def _with_gateway(
-        self, volume: VolumeId, service: ObjectService, status: ServiceStatus
-    ) -> ServiceStatus:
-        units = self._objects(volume)
-        if problem := status.problem:
-            problem = objects.installation_problem(service) or units.problem() or problem
-        if (reply := await units.ask()) is None:
-            return msgspec.structs.replace(status, ready=False, problem=problem)
-        return msgspec.structs.replace(
-            status,
-            ready=status.ready and not (reply.waiting or reply.problem),
-            problem=problem or reply.problem,
-            gateway=reply.report,
-        )
-
     async def locate(self, volume: VolumeId, bucket: str, key: str) -> tuple[LocatedVersion, ...]:
         return await self._objects(volume).locate(bucket, key)
-
-    def _has_lost_link(self, volume: ServedVolume, states: Mapping[str, UnitState]) -> bool:
-        """Returns whether a link was deleted with its parent or peer, as when a bond restarts."""
-        for unit in plan.in_namespace(volume):
-            with suppress(OSError):  # the process does not run
-                links = (
-                    self.proc / str(states.get(unit, UnitState()).pid) / "net/dev"
-                ).read_bytes()
-                return b"\nservice:" not in links or b" host:" not in links
-        return False
 
     async def initiators(self, volume: VolumeId) -> tuple[str, ...]:
         applied = self._directory(volume).applied()
@@ -357,9 +255,9 @@ class ServedVolumes:
         if old is not None:
             outdated = plan.outdated_units(old.volume, new)
             states = await self.systemd.states(plan.in_namespace(old.volume))
-            if self._has_lost_link(old.volume, states):
+            if self._monitor.has_lost_link(old.volume, states):
                 outdated = plan.units(old.volume)[1:]
-            elif self._addresses(old.volume, states).repairable_problem():
+            elif self._monitor.addresses(old.volume, states).repairable_problem():
                 # Only its unit respects fencing.
                 outdated = tuple(dict.fromkeys((*outdated, *plan.address(old.volume))))
             await self._stop_units(outdated, old.volume)
