@@ -129,7 +129,9 @@ def list_(volume: str | None, target: str | None, labels: tuple[str, ...]) -> No
 
     The list is read from the targets, so it includes the backups of deleted volumes and of other
     clusters. ADDED is the space that a backup added to its target. A target or volume that
-    cannot be read is reported after the others are listed, and the command then fails.
+    cannot be read is reported after the others are listed, and the command then fails. A backup
+    is suspect if a scrub or a comparison has found differences since: it may have been read from
+    a corrupt replica.
 
     \b
     Examples:
@@ -216,7 +218,8 @@ def verify(
     """Read all backups of one or more volumes, and check them for damage.
 
     VOLUME is a name or an id, and need not exist in this cluster. A name also selects the
-    backups of volumes that had it earlier.
+    backups of volumes that had it earlier. A quarter of the data is also verified automatically
+    each week.
 
     \b
     Examples:

@@ -74,7 +74,8 @@ def schedule(
 
     A volume can have one schedule for each target. For an existing schedule, only the given
     settings change. A scheduled backup is kept if any of the keep options selects it, and all are
-    kept if none is set. Backups from `backup create` are never deleted automatically.
+    kept if none is set. Days and months are counted in UTC. Backups from `backup create` are never
+    deleted automatically.
 
     \b
     Examples:
