@@ -63,6 +63,7 @@ async def test_mixed_sector_sizes_are_reported_and_get_no_worse(cluster: SimClus
     media_of(cluster, "s1").sector_bytes = 4096
     said = "volume v has legs on disks with sectors of 4096 and of 512 bytes"
     await cluster.until("it is told", 60, lambda: says(cluster, said))
+    assert await says(cluster, "may not mount there; back the volume up")
     assert (await cluster.volume("v")).sector_bytes == 512
     cluster.world.power_cut("s1")
 

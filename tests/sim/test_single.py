@@ -99,7 +99,7 @@ async def test_one_host_holds_two_copies_only_if_allowed(cluster: SimCluster) ->
     await cluster.create()
     assert "copies-apart-set" in await cluster.events()
     await cluster.ask(requests.SetCopiesApart(copies_apart=FailureDomain.HOST))
-    assert await says(cluster, "volume v, segment 0: 2 of its 2 legs are on n1")
+    assert await says(cluster, "volume v, segment 0: 2 of its 2 legs are on n1; they are separated")
 
 
 async def _dies(cluster: SimCluster) -> str:

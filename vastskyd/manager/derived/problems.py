@@ -541,9 +541,11 @@ def volume_problems(
     problem = reporter(SubjectType.VOLUME, volume.id, volume.name)
     if context.failure_domain is FailureDomain.HOST:
         for each in _legs_on_one_host(context, volume):
-            yield problem(ProblemKind.COPIES_TOGETHER, each)
+            hint = "they are separated when another host has space; enrol a disk if none has"
+            yield problem(ProblemKind.COPIES_TOGETHER, each, hint)
     for each in sector_sizes.problems(context, volume):
-        yield problem(ProblemKind.SECTORS_DIFFER, each)
+        hint = "back the volume up, and restore it to a new volume"
+        yield problem(ProblemKind.SECTORS_DIFFER, each, hint)
     if has_unsafe_transport(volume):
         change = f"`vastskyctl volume set {volume.name} --transport nbd`"
         message = f"volume {volume.name}: {UNSAFE_TRANSPORT}; run {change}"

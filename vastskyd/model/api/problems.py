@@ -18,15 +18,12 @@ class Remedy(StrEnum):
     HOST_FAILURE = "Storage host failure"
     HEAD_FAILURE = "Head failure"
     BLOCKED = "Stalled and unavailable volumes"
-    DEGRADED = "Degraded volumes"
     DISK_FAILURE = "Disk failure"
     HUNG_DISKS = "Hung disks"
     MANAGER_FAILURE = "Manager failure"
     NO_MANAGER = "No manager answers"
-    NETWORK = "Network problems"
     DAMAGE = "Unreadable or differing blocks"
     SERVICES = "Services, shares and object stores"
-    SETTINGS = "Placement and settings"
     DAEMON = "Daemon problems"
 
 
@@ -90,7 +87,7 @@ class ProblemKind(StrEnum):
     VOLUME_DEGRADED = Row(
         "volume-degraded",
         Severity.WARNING,
-        Remedy.DEGRADED,
+        None,
         "A segment of a volume lacks replicas, and its rebuild is queued or cannot begin.",
         phrases=("volume … is degraded",),
     )
@@ -140,7 +137,7 @@ class ProblemKind(StrEnum):
     DISK_NOT_EMPTIED = Row(
         "disk-not-emptied",
         Severity.WARNING,
-        Remedy.DISK_FAILURE,
+        None,
         "There is no space for the data of a retiring disk.",
         phrases=("cannot be emptied",),
     )
@@ -251,7 +248,7 @@ class ProblemKind(StrEnum):
     ROUTE_BROKEN = Row(
         "route-broken",
         Severity.WARNING,
-        Remedy.NETWORK,
+        None,
         "A host has no route to another, or gets no answer although that host is running.",
         phrases=("it has no route", "it gets no answer"),
     )
@@ -320,7 +317,7 @@ class ProblemKind(StrEnum):
     LEG_DAMAGED = Row(
         "leg-damaged",
         Severity.WARNING,
-        Remedy.DAMAGE,
+        None,
         "A leg lacks blocks that another leg has. Its move may need another disk.",
         phrases=("lacks blocks that other legs have",),
     )
@@ -570,14 +567,14 @@ class ProblemKind(StrEnum):
     COPIES_TOGETHER = Row(
         "copies-together",
         Severity.WARNING,
-        Remedy.SETTINGS,
+        None,
         "Legs of a segment share a host.",
         phrases=("of its … legs are on",),
     )
     SECTORS_DIFFER = Row(
         "sectors-differ",
         Severity.WARNING,
-        Remedy.SETTINGS,
+        None,
         "A volume has replicas on disks with different sector sizes.",
         phrases=("has legs on disks with sectors of",),
     )

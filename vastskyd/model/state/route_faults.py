@@ -64,7 +64,7 @@ class RouteFault(Record):
         if self.symptom is Symptom.NO_ROUTE:
             return f"restore the interface or the route; see {route}"
         if self.symptom is Symptom.SILENT:
-            return f"check {route} and the route back, and {open_port}"
+            return f"check {route} and the route back, `rp_filter` on both hosts, and {open_port}"
         return f"{open_port}; if it is open, see `journalctl -u 'vastsky*'` there"
 
     def __str__(self) -> str:
