@@ -2,16 +2,22 @@
 
 The programs are unpacked, not installed: Debian 12's restic is too old, and the server packages
 would start services on this machine.
+
+VASTSKY_RESTIC selects another restic: `newest` for that of Debian unstable, or a program's path.
 """
 
 import os
 import shutil
 import sys
+import time
+from functools import partial
 from pathlib import Path
 
 from tools.lab.emulator import MIRROR, SUITE
 from tools.lab.host import BUILD_LIMIT_S, build_once, digest, run_host
+from tools.lab.platforms.roots import expiry_options
 
+RESTIC_VARIABLE, NEWEST = "VASTSKY_RESTIC", "newest"
 PACKAGES = "base-files,dash,openssh-server,restic,restic-rest-server"
 CONSTRAINTS = Path(__file__).resolve().parents[1] / "packaging/constraints.txt"
 
@@ -19,12 +25,28 @@ CONSTRAINTS = Path(__file__).resolve().parents[1] / "packaging/constraints.txt"
 def unpacked() -> Path:
     """Returns the root of the unpacked packages."""
     text = "unpacking restic of Debian 13 (about 15 s, once)"
-    return build_once("restic", digest(SUITE, MIRROR, PACKAGES), text, _unpack) / "tree"
+    unpack = partial(_unpack, SUITE, PACKAGES)
+    return build_once("restic", digest(SUITE, MIRROR, PACKAGES), text, unpack) / "tree"
 
 
-def _unpack(work: Path) -> None:
-    argv = ["mmdebstrap", "--variant=extract", "--quiet", f"--include={PACKAGES}"]
-    run_host([*argv, SUITE, work / "tree", MIRROR], timeout_s=BUILD_LIMIT_S)
+def restic() -> Path:
+    """Returns the program that the environment selects."""
+    chosen = os.environ.get(RESTIC_VARIABLE)
+    if not chosen:
+        return unpacked() / "usr/bin/restic"
+    if chosen != NEWEST:
+        return Path(chosen).resolve(strict=True)
+    key = digest(MIRROR, time.strftime("%F"))
+    text = "unpacking restic of Debian unstable (about 15 s, once a day)"
+    unpack = partial(_unpack, "unstable", "restic")
+    return build_once("newest-restic", key, text, unpack) / "tree/usr/bin/restic"
+
+
+def _unpack(suite: str, packages: str, work: Path) -> None:
+    argv = ["mmdebstrap", *expiry_options(), "--variant=extract", "--quiet"]
+    run_host(
+        [*argv, f"--include={packages}", suite, work / "tree", MIRROR], timeout_s=BUILD_LIMIT_S
+    )
     for name in ("usr/share/doc", "usr/share/man", "usr/share/locale"):
         shutil.rmtree(work / "tree" / name, ignore_errors=True)
 
@@ -44,7 +66,7 @@ def _compile_pyfuse3(work: Path) -> None:
 
 def link_into(directory: Path) -> None:
     """Links restic and pyfuse3 into an empty directory."""
-    (directory / "restic").symlink_to(unpacked() / "usr/bin/restic")
+    (directory / "restic").symlink_to(restic())
     for module in compiled_pyfuse3().iterdir():
         (directory / module.name).symlink_to(module)
 

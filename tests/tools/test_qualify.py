@@ -27,11 +27,25 @@ ROOT = Path(__file__).resolve().parents[2]
 
 @pytest.fixture(scope="module")
 def inventory():
+    """Collecting takes too long, so each function gets the cases that are named for its file."""
+    scenarios = (ROOT / "tools/qualify/scenarios.py").read_text()
     return {
-        f"{path.relative_to(ROOT)}::{name}": ["lab"]
+        f"{path.relative_to(ROOT)}::{name}{case}": ["lab"]
         for path in sorted(ROOT.glob("tests/**/test_*_lab.py"))
         for name in re.findall(r"^def (test_\w+)", path.read_text(), re.M)
+        for case in re.findall(rf"/{path.name}[:\w]*(\[.+\])", scenarios) or [""]
     }
+
+
+def test_a_scenario_can_name_one_case():
+    file = "tests/cluster/test_a_lab.py"
+    tests = [f"{file}::{each}" for each in ("test_x[0]", "test_x[10]", "test_y[0]", "test_z")]
+    inventory = dict.fromkeys(tests, ())
+    assert plan.select(inventory, "test_a_lab.py") == tests
+    assert plan.select(inventory, "test_a_lab.py[0]") == tests[::2]
+    assert plan.select(inventory, "test_a_lab.py::test_x[0]") == tests[:1]
+    with pytest.raises(LookupError):
+        plan.select(inventory, "test_a_lab.py[1]")
 
 
 def test_every_feature_of_the_readme_has_scenarios(inventory):
@@ -45,8 +59,10 @@ def test_every_feature_of_the_readme_has_scenarios(inventory):
 @pytest.mark.parametrize(
     ("name", "least_cores"),
     [
-        ("fencing", plan.QEMU_CORES),  # these three choose QEMU for their heads
+        ("fencing", plan.QEMU_CORES),  # these choose QEMU for their heads
         ("fenced-users", plan.QEMU_CORES),
+        ("readme-recent-reversions", plan.QEMU_CORES),
+        ("silent-heads", 2),
         ("stock-services", 2),
         ("groups", 0),
         ("fence-agents", 0),
@@ -71,6 +87,13 @@ def test_each_run_storms_a_pair_in_every_mode_with_new_seeds():
         runs.update((Mode(mode), int(first) + each) for each in range(int(count)))
     assert {mode for mode, _ in runs} == set(Mode)
     assert set(runs.values()) == {1}
+
+
+def test_the_tests_that_start_restic_are_repeated_with_the_newest():
+    needs = needs_of(Mock(iter_markers=list, fixturenames=["program_environment"]))
+    job = host_plan.newest_restic_job({"test_with": needs, "test_without": []})
+    assert [word for word in job.command if word.startswith("test_")] == ["test_with"]
+    assert job.environment == {"VASTSKY_RESTIC": "newest"}
 
 
 def cases(function, count, *markers):

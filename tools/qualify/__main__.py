@@ -169,6 +169,7 @@ def plan_jobs(seed: int, *, with_coverage: bool) -> tuple[list[Job], list[str]]:
         Job("default", [*both_stages, "-n", "auto", "--dist", "loadfile"], CORES),
         *rotating_host_jobs(all_tests, seed),
         *plan.guest_jobs(inventory, tests, has_uml),
+        host_plan.newest_restic_job(all_tests),
         Job("commands", compare, plan.HOST_CORES),
         Job("packages", [*plan.PYTEST, "-m", "packages and not lab and not long"], plan.HOST_CORES),
     ]

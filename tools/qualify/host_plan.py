@@ -1,9 +1,10 @@
-"""Decides which `long` tests without guests and which mutants run, and in which jobs."""
+"""Decides which further tests without guests and which mutants run, and in which jobs."""
 
 import sys
 from collections.abc import Iterable, Mapping
 from enum import StrEnum
 
+from tools.backup_programs import NEWEST, RESTIC_VARIABLE
 from tools.mutants.mutant import Mutant
 from tools.qualify.plan import HOST_CORES, PYTEST, QEMU_CORES, Inventory
 from tools.qualify.scheduler import Job
@@ -15,6 +16,7 @@ SIMULATION_PARTS, MUTANT_PARTS, CROSS_PARTS = 6, 6, 6
 """A part should take about ten minutes."""
 OWN_JOB = ("backups", "cockpit", "objects", "transports")
 """The `long` tests of these directories fill a job."""
+RESTIC_FIXTURE = "fixture program_environment"
 PAIR_MODES = ("fenced", "manual", "wrong")
 PAIR_SEEDS = 40
 """A seed takes 2 to 3 s."""
@@ -75,6 +77,16 @@ def pair_jobs(seed: int) -> list[Job]:
     command = [sys.executable, "-m", "tests.sim.pair.storm"]
     seeds = [str(seed * PAIR_SEEDS), str(PAIR_SEEDS)]
     return [Job(f"pair-storm-{mode}", [*command, mode, *seeds], HOST_CORES) for mode in PAIR_MODES]
+
+
+def newest_restic_job(inventory: Inventory) -> Job:
+    """Returns the job that repeats the tests of the backup engine, because Vastsky accepts every
+    later restic. All of these tests are `long`."""
+    tests = [test for test, needs in inventory.items() if RESTIC_FIXTURE in needs]
+    if not tests:
+        raise LookupError(f"no test has the {RESTIC_FIXTURE}")
+    command = [*PYTEST, "-m", "", "-v", "--tb=short", "--durations=10", *tests]
+    return Job("newest-restic", command, HOST_CORES, environment={RESTIC_VARIABLE: NEWEST})
 
 
 def long_jobs(tests: Mapping[str, Reason]) -> list[Job]:

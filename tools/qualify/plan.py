@@ -34,7 +34,14 @@ UML_CORES, QEMU_CORES, HOST_CORES = 0.7, 1.3, 0.7
 """Two cores carry two jobs, of which one may use QEMU. More than that starves the guests."""
 HEAVY_UML_CORES, HEAVY_QEMU_CORES = 1.3, 2.0
 """On two cores, a heavy job does not run beside QEMU, and runs alone if it uses QEMU itself."""
-HEAVY_ON_UML = ("alignment", "fenced-users", "fencing", "mixed-kernels", "site")
+HEAVY_ON_UML = (
+    "alignment",
+    "fenced-users",
+    "fencing",
+    "mixed-kernels",
+    "readme-recent-reversions",
+    "site",
+)
 ALONE = (
     FAULT_MATRIX,
     "arm64",
@@ -44,8 +51,11 @@ ALONE = (
     "readme-clients",
     "recipe-compose",
     "recipe-postgresql",
+    "serve-luns",
+    "silent-heads",
     "stock",
     "stock-services",
+    "stock-services-life",
 )
 """These measure reaction times, or need two cores."""
 HEAVY_ON_QEMU = ("contract-dm", "contract-thin")  # three busy guests; the others have two
@@ -54,7 +64,12 @@ HEAVY_ON_QEMU = ("contract-dm", "contract-thin")  # three busy guests; the other
 def select(inventory: Inventory, scenario: str) -> list[str]:
     """Returns the tests that an entry of scenarios.py names."""
     name = posixpath.normpath(f"{SHARED_CLUSTER}/{scenario}")
-    found = [test for test in inventory if name in (file_of(test), test.partition("[")[0])]
+    scope, bracket, case = name.partition("[")
+    found = [
+        test
+        for test in inventory
+        if scope in (file_of(test), test.partition("[")[0]) and test.endswith(bracket + case)
+    ]
     if not found:
         raise LookupError(f"tools/qualify/scenarios.py names {name}, which is not a guest test")
     return found

@@ -29,14 +29,14 @@ def ensure_tree(
 
     def build(work: Path) -> None:
         require_host()
-        command = ["mmdebstrap", *_expiry_options(), *arguments, work / "root", MIRROR]
+        command = ["mmdebstrap", *expiry_options(), *arguments, work / "root", MIRROR]
         run_host(command, BUILD_LIMIT_S, env={"INITRD": "No"})
 
     text = f"downloading {title} (up to 3 minutes, once)"
     return build_once("tree", digest(*arguments, MIRROR, period), text, build) / "root"
 
 
-def _expiry_options() -> list[str]:
+def expiry_options() -> list[str]:
     """Testing's index expires after a week. Accepts a lagging mirror if this machine's apt does."""
     settings = run_host(["apt-config", "dump", "Acquire::Check-Valid-Until"]).decode()
     return [f"--aptopt={line}" for line in settings.splitlines()]
