@@ -1,5 +1,6 @@
 """Injects seeded random faults into five hosts with real kernels, while replicated, thin, parity,
-encrypted, write-back and shared volumes are written.
+encrypted, write-back and shared volumes are written. Some have the default of three replicas, and
+some have two.
 
 The cluster recovers, and the data is verified, after every one or two faults; with --rude, after
 three minutes of overlapping faults. At the end, every leg must hold all acknowledged writes, and

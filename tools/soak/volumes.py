@@ -10,6 +10,7 @@ from tools.cluster.copies import compare_copies
 from tools.cluster.hosts import MANAGER
 from tools.cluster.pauses import LIMIT_S as WRITE_LIMIT_S
 from vastskyd.model.api import views
+from vastskyd.model.cluster.records import AUTO_COPIES
 
 OTHER_HEAD = "head2"
 LIMIT_S = 240
@@ -26,14 +27,15 @@ class Kind(NamedTuple):
     plain_copies: int = 0
 
 
+# Only a volume with two replicas leaves one of the three storage hosts for a rebuild.
 KINDS = {
     "two": Kind("48M --copies 2", OTHER_HEAD, plain_copies=2),
-    "three": Kind("32M --copies 3", MANAGER, plain_copies=3),
+    "three": Kind("32M", MANAGER, plain_copies=3),
     "thin": Kind("32M --thin", MANAGER),
     "parity": Kind("16M --layout raid5 --legs 3", OTHER_HEAD),
-    "encrypted": Kind("16M --encrypt", OTHER_HEAD),
-    "cached": Kind("16M --cache write-back", OTHER_HEAD, plain_copies=2),
-    "shared": Kind("16M --shared", MANAGER, user=OTHER_HEAD, plain_copies=2),
+    "encrypted": Kind("16M --encrypt --copies 2", OTHER_HEAD),
+    "cached": Kind("16M --cache write-back --copies 2", OTHER_HEAD, plain_copies=2),
+    "shared": Kind("16M --shared", MANAGER, user=OTHER_HEAD, plain_copies=3),
 }
 
 
@@ -51,6 +53,7 @@ class Volumes:
         return self._cluster.ctl(words, LIMIT_S).stdout
 
     def create(self) -> None:
+        self._ctl(f"cluster set --default-copies {AUTO_COPIES}")  # the lab has lowered it
         key = self._ctl("cluster key create").encode()
         for head in self._cluster.hosts.managers[1:]:
             self._cluster[head].run("vastskyctl cluster key load", LIMIT_S, stdin=key)
