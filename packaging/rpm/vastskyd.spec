@@ -387,8 +387,20 @@ done
 
 %changelog
 * Fri Jan 08 2027 vastskyd maintainers - 0.11.0-1
+- Read "From 0.10.0" in the upgrade guide, and the manual's changelog for scripts
+- Give new clusters three copies by default, and new services standby heads
+- Fail services over after about 4 s of silence; see timeouts.failover_delay_s
+- Export new shares at ADDRESS:/NAME, and encrypt the sessions of SMB 3 clients
+- Refuse floating addresses that are in use, and XML-RPC without xmlrpc.allow
+- Make /srv/vastsky immutable, and map the IDs of a volume's owner in the mount
 - Upgrade online only from 0.10.0; see "Upgrading an older release" in the manual
 - Require Python 3.13
+- Fix losses of flushed writes on fenced heads, and after errors of their disks
+- Fix old data from reverted disks, overwritten lost blocks and recoveries
+- Fix backups of object stores that did not match
+- Add homes, failback, pauses, timers and several addresses for services
+- Add further exports for shares, further LUNs for iSCSI, and cluster config
+- Fix short network outages that left both hosts of a pair switched off
 
 * Mon Jan 04 2027 vastskyd maintainers - 0.10.0-1
 - Raise the peer protocol to level 8
