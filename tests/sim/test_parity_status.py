@@ -169,3 +169,27 @@ async def test_returning_mirror_leg_counts_as_redundant_only_when_it_is_in_sync(
             await asyncio.sleep(0.002)
     assert view.tolerated_failures == 1
     assert "joining" in states
+
+
+@pytest.mark.parametrize("copies", [2, pytest.param(3, marks=pytest.mark.long)])
+@simulated(parity_cluster)
+async def test_a_leg_counts_while_the_head_uses_it_without_its_daemon(
+    cluster: SimCluster, copies: int
+) -> None:
+    """Health and tolerance also agree while the head waits for that leg's timeout."""
+    await cluster.create("v", 8 * MIB, copies=copies)
+    await cluster.attach(head="n1")
+    host = max(hosts_of(cluster, cluster.state_of("v").segments[0]))
+    cluster.world.kill_daemon(host, 600)
+    await asyncio.sleep(5)
+    assert await cluster.checker.write("n1", "v", 0)
+    assert await cluster.redundant()
+    assert await tolerance(cluster) == copies - 1
+    cluster.world.power_cut(host)
+    cluster.spawn(cluster.checker.write("n1", "v", 0))
+    async with asyncio.timeout(30):
+        while (view := await cluster.volume("v")).health == "redundant":
+            assert view.tolerated_failures == copies - 1
+            await asyncio.sleep(0.05)
+    assert (view.health, view.tolerated_failures) == ("degraded", copies - 2)
+    assert f"without {host}:" in view.message

@@ -8,14 +8,19 @@ from itertools import islice
 
 from vastskyd.manager.state.clones import is_on_source, source_of
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.leg_status import is_outdated, leg_statuses, required_segments
+from vastskyd.manager.state.leg_status import (
+    active_legs,
+    is_outdated,
+    leg_statuses,
+    required_segments,
+)
 from vastskyd.manager.state.space.geometry import full_copies
 from vastskyd.manager.state.space.placement import PlacedSegment
 from vastskyd.model.cluster.disks import SERVING
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import Segment, Volume
 from vastskyd.model.ids import ExtentId, NodeId
-from vastskyd.model.state.reported_state import LegCondition
+from vastskyd.model.state.reported_state import LegCondition, LegStatus
 
 _NOT_CURRENT = (LegCondition.OUT, LegCondition.HELD, LegCondition.RECOVERING)
 _NAMED_MAX = 5
@@ -38,10 +43,11 @@ def failures_on(hosts: Iterable[NodeId | None], needed: int) -> int:
 def tolerated_failures(context: PlanningContext, volume: Volume) -> int:
     """Returns the number for the weakest segment or journal. A clone that is still being copied
     also depends on its source."""
-    statuses = leg_statuses(context, volume).items()
-    stale = {extent for extent, status in statuses if status.condition in _NOT_CURRENT}
+    statuses = leg_statuses(context, volume)
+    stale = {extent for extent, status in statuses.items() if status.condition in _NOT_CURRENT}
+    connected = _connected_legs(context, volume, statuses.values())
     found = [
-        _of_segment(context, segment, stale)
+        _of_segment(context, segment, stale, connected)
         for segment in required_segments(volume)
         if not any(is_on_source(context, leg) for leg in segment.legs)
     ]
@@ -50,17 +56,30 @@ def tolerated_failures(context: PlanningContext, volume: Volume) -> int:
     return min(found, default=0)
 
 
-def _of_segment(context: PlanningContext, segment: Segment, stale: set[ExtentId]) -> int:
-    current = (each for each in segment.in_sync() if each not in stale and _is_up(context, each))
+def _connected_legs(
+    context: PlanningContext, volume: Volume, statuses: Iterable[LegStatus]
+) -> set[ExtentId]:
+    """Returns the legs that the head still writes to. They need no vastskyd on their hosts."""
+    head = volume.attachment and context.node_status[volume.attachment.head]
+    if not (head and head.online and head.fresh):
+        return set()
+    return active_legs(each for each in statuses if not each.away)
+
+
+def _of_segment(
+    context: PlanningContext, segment: Segment, stale: set[ExtentId], connected: set[ExtentId]
+) -> int:
+    legs = (each for each in segment.in_sync() if each not in stale)
+    current = (each for each in legs if _is_up(context, each, connected))
     return failures_on(map(context.node_of, current), needed_legs(segment))
 
 
-def _is_up(context: PlanningContext, extent: ExtentId) -> bool:
-    """Returns whether the extent's disk works, and the manager or another host reaches its host."""
+def _is_up(context: PlanningContext, extent: ExtentId, connected: set[ExtentId]) -> bool:
+    """Returns whether the extent's disk works, and any host reaches the extent or its host."""
     disk = context.records.disk_of(extent)
     if disk is None or disk.state not in SERVING or is_outdated(context, extent):
         return False
-    return not context.node_status[disk.node].is_unreachable
+    return extent in connected or not context.node_status[disk.node].is_unreachable
 
 
 def needed_legs(segment: Segment) -> int:

@@ -411,7 +411,7 @@ def _good_legs(
 
     def is_usable(extent: ExtentId) -> bool:
         status = statuses.get(extent)
-        if not statuses or (status and status.condition is LegCondition.ABSENT):
+        if not statuses or (status and (status.away or status.condition is LegCondition.ABSENT)):
             return reachable(context, extent)
         return status is None or status.condition is not LegCondition.OUT
 
