@@ -378,11 +378,14 @@ def test_uncounted_segment_with_a_missing_extent_is_omitted_only_if_unwritten(
     assert (rebuilt.extents[extent_id(2)].state is ExtentState.READY) == is_written
 
 
-@pytest.mark.parametrize("counted", [1, 2])
-def test_segments_that_a_written_one_counts_are_kept(counted: int) -> None:
+@pytest.mark.parametrize(
+    ("layout", "counted"), [(Layout.RAID1, 1), (Layout.RAID1, 2), (Layout.LINEAR, 2)]
+)
+def test_segments_that_a_written_one_counts_are_kept(layout: Layout, counted: int) -> None:
     """Segment 1 is written, and segment 2 lacks an extent. They are of one growth, or of two."""
     world = World(2)
     records, segments = world.context.records, [world.segment]
+    records.update(world.volume, layout=layout)
     for index, states in {1: [LegState.IN_SYNC], 2: [LegState.IN_SYNC] * 2}.items():
         legs = tuple(map(world.new_leg, states))
         for leg in legs:

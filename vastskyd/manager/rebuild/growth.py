@@ -25,8 +25,8 @@ def without_unfinished_growth(
     # The disk that has counted an array may be missing, or have lost its extent since.
     used = {each.index for each in segments if _has_used_array(each)}
     count = max([count, *(index + 1 for index in used)])
-    # The size that such an array records includes the other segments that it counts.
-    written = (f.record for f in found if f.record.segment in used and f.record.initialised)
+    # The size that a written segment records includes the other segments that it counts.
+    written = (f.record for f in found if f.record.segment < count and f.record.initialised)
     count = max([count, *(record.segments for record in written)])
     more, new_indexes = segments[count:], range(count, len(segments))
     theirs = [(each, journals[each.parity.journal]) for each in more if each.parity]
