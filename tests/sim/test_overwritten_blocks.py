@@ -10,6 +10,7 @@ from tests.sim.fixtures.releases import downgrade
 from tests.sim.fixtures.replicas import Replica, apart, replaced, replicas, unreadable
 from tests.sim.shapes import simulated
 from vastskyd.head.bad_blocks.extent_reader import ExtentReader
+from vastskyd.manager.state.context import disk_name
 from vastskyd.model.api import requests
 from vastskyd.model.errors import DeviceError
 from vastskyd.simulator.kernel import raid1
@@ -180,3 +181,25 @@ async def test_a_listed_sector_that_goes_bad_does_not_prevent_an_attach(
     returning.damage(BAD)
     await asyncio.wait_for(cluster.attach("v", "h1"), 15)
     assert await unreadable(cluster) == {BAD}
+
+
+@simulated(apart)
+async def test_status_names_a_returned_leg_before_it_advises_an_overwrite(
+    cluster: SimCluster,
+) -> None:
+    """The resync copies a whole region of the bitmap, including a block that nobody has written."""
+    source, returning = await replicas(cluster)
+    cluster.world.power_cut(returning.disk.node)
+    assert await cluster.checker.write("h1", "v", 0)
+    blocks = cluster.world.hosts["h1"].kernel.blocks.values()
+    array = next(b for b in blocks if isinstance(b, raid1.Raid1Array) and b.copies == 2)
+    await array.set_bits(1 << (BAD + 1))  # the first bit is the guard's
+    source.damage(BAD)
+    cluster.power_on(returning.disk.node)
+    await is_lost(cluster)
+    await cluster.until("it is in sync", 200, cluster.redundant)
+    disk = disk_name(returning.disk)
+    advice, _, _ = "".join((await cluster.status()).problems).partition("as a last resort")
+    assert f"`vastskyctl volume salvage v --from {disk}`" in advice
+    await cluster.do(requests.SalvageVolume(volume="v", source=disk))
+    assert not await unreadable(cluster)
