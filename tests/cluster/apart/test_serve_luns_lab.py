@@ -98,6 +98,17 @@ def test_three_luns_survive_faults_and_a_restore(site: Cluster) -> None:
         for each in writers:
             each.goes_on(5, 150)
 
+    def verify() -> None:
+        for each in writers:
+            each.end()
+            each.verify()
+
+    def await_recovery(fenced: str) -> None:
+        for each in ("esx", "esx2", "esx3"):
+            site.healthy(each, limit_s=LIMIT_S)
+        left = f"ls {TARGETS} {TARGETS}/../core/*_8885"
+        eventually("it has no LUN", lambda: "-" not in site[fenced].run(left).stdout, 60)
+
     heads = f"--standby {HEAD} --standby {THIRD} --attach {HEAD}"
     administer(admin, f"volume create esx 16M --copies 3 {heads}")
     administer(admin, "volume create esx2 16M --copies 3 --follow esx")
@@ -136,16 +147,24 @@ def test_three_luns_survive_faults_and_a_restore(site: Cluster) -> None:
     keep_writing(THIRD)
     administer(admin, f"volume failover esx {HEAD} --yes")
     keep_writing(HEAD)
-    for each in ("esx", "esx2", "esx3"):
-        site.healthy(each, limit_s=LIMIT_S)
-    left = f"ls {TARGETS} {TARGETS}/../core/*_8885"
-    eventually("the fenced head has no LUN", lambda: "-" not in site[THIRD].run(left).stdout, 60)
+    await_recovery(THIRD)
+
+    # The initiator still reaches the head, whose own replicas keep accepting writes.
+    site.cut_off(HEAD, MANAGER)
+    site.cut_off(HEAD, THIRD)
+    keep_writing(THIRD)
+    verify()
+    site.join_again(HEAD)
+    await_recovery(HEAD)
+    for each in writers:
+        each.begin()
+    administer(admin, f"volume move esx {HEAD}")
+    keep_writing(HEAD)
+
     site[HEAD].kill()
     keep_writing(THIRD)
     await_paths(client, known, 2)
-    for each in writers:
-        each.end()
-        each.verify()
+    verify()
 
     target = f"/var/backups/vastsky --head {THIRD} --password-file /root/secret"
     administer(admin, f"backup target add local {target}")
