@@ -8,7 +8,7 @@ import argparse
 from functools import partial
 from pathlib import Path
 
-from tools.bench.failover import pacemaker, protocols, vastsky
+from tools.bench.failover import exports, pacemaker, protocols, vastsky
 from tools.bench.failover.layouts import FILE_SYSTEMS_MAX, LAYOUTS
 from tools.bench.failover.measurement import Start, measure
 from tools.bench.failover.results import comparison_lines
@@ -31,6 +31,11 @@ def parse_arguments() -> argparse.Namespace:
         action="store_true",
         help="instead compare the pauses of NFS and S3 clients with the previous release",
     )
+    parser.add_argument(
+        "--exports",
+        action="store_true",
+        help="instead compare a share that has eight exports with eight separate shares",
+    )
     options = parser.parse_args()
     if options.rounds < 1:
         parser.error("--rounds must be at least 1")
@@ -43,6 +48,9 @@ def main() -> int:
     options = parse_arguments()
     if options.protocols:
         protocols.compare(options.deb, options.rounds)
+        return 0
+    if options.exports:
+        exports.compare(options.deb, options.rounds)
         return 0
     layout = LAYOUTS[options.layout]
     starts: dict[str, Start] = {
