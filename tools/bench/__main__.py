@@ -14,6 +14,7 @@ from pathlib import Path
 from tools.bench import (
     ceph,
     control,
+    copies,
     data_path,
     filters,
     lists,
@@ -27,7 +28,7 @@ from tools.bench import (
     stress,
 )
 from tools.bench.comparison import Disks
-from tools.bench.jobs import RUN_S, all_jobs, batched_writes, writing
+from tools.bench.jobs import RUN_S, Job, all_jobs, batched_writes, writing
 from tools.cluster.cluster import Cluster, Writer, eventually, make_cluster
 from tools.cluster.deviations import for_benchmark
 from tools.lab.lab import Lab
@@ -72,18 +73,23 @@ def one_round(cluster: Cluster, writer: Writer, rate_kib_s: int) -> float:
     return shared / alone
 
 
+def chosen_jobs(options: argparse.Namespace) -> dict[str, Job]:
+    jobs = batched_writes(options.seconds) | all_jobs(options.seconds)
+    # Reads come last, or md would clean its bitmap between the short runs that write.
+    return writing(jobs) | ({} if options.writes else jobs)
+
+
 def partners_plan(options: argparse.Namespace) -> partners.Plan:
     extra = {f"extra{number}": how for number, how in enumerate(options.extra, 1)}
-    jobs = batched_writes(options.seconds) | all_jobs(options.seconds)
     return partners.Plan(
         twice=partners.TWICE | extra,
-        # Reads come last, or md would clean its bitmap between the short runs that write.
-        jobs=writing(jobs) | ({} if options.writes else jobs),
+        jobs=chosen_jobs(options),
         rounds=options.rounds,
         disks=options.disks,
         warm=options.warm,
         encryption=Encryption(options.encryption),
         pgbench_s=2 * options.seconds * options.pgbench,
+        has_wireguard=options.wireguard,
     )
 
 
@@ -112,7 +118,9 @@ def parse_arguments() -> argparse.Namespace:
         help="with --data or --partners: also measure a volume with two copies and these options"
         " of `volume create`, as in --extra='--transport iscsi'",
     )
-    parser.add_argument("--seconds", type=int, help="with --partners or --filters: for each run")
+    parser.add_argument(
+        "--seconds", type=int, help="with --partners, --copies or --filters: for each run"
+    )
     parser.add_argument(
         "--writes", action="store_true", help="with --partners: only writes, and only beside DRBD"
     )
@@ -124,6 +132,10 @@ def parse_arguments() -> argparse.Namespace:
     )
     parser.add_argument("--pgbench", action="store_true", help="with --partners: PostgreSQL too")
     parser.add_argument("--ceph", action="store_true", help="with --partners: Ceph, not DRBD")
+    parser.add_argument(
+        "--wireguard", action="store_true", help="with --partners: DRBD through WireGuard"
+    )
+    parser.add_argument("--copies", action="store_true", help="three replicas compared with two")
     parser.add_argument("--rebuild", action="store_true", help="rebuild rate after a disk loss")
     parser.add_argument("--parity", action="store_true", help="raid5, raid1 and md built by hand")
     parser.add_argument("--control", action="store_true", help="create, attach, detach, delete")
@@ -168,6 +180,8 @@ def main() -> int:
     elif options.data:
         bench = data_path.Bench(options.deb, options.rounds, options.encryption, options.extra)
         bench.run(options.disks)
+    elif options.copies:
+        copies.run(options.deb, options.rounds, chosen_jobs(options))
     elif options.rebuild:
         rebuild.run(options.deb)
     elif options.parity:

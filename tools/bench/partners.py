@@ -4,14 +4,14 @@ kernel itself serves by NVMe over TCP. `./run bench --partners` runs it.
 Volumes of two copies have one on their head and one on the other host, as DRBD has: by NBD,
 write-through and write-back, and by NVMe. Volumes of a single copy, one for each transport, are on
 the other host, as the disk that is served to the head. A cluster with TLS has only NBD. DRBD 8.4
-cannot encrypt.
+cannot encrypt, but it can replicate through WireGuard.
 
 On fast disks the emulated CPUs are the bottleneck. Throttled disks take that role, as on servers.
 Disks with slow flushes show what durability costs.
 """
 
 from collections.abc import Collection, Mapping, Sequence
-from itertools import product
+from itertools import permutations, product
 from pathlib import Path
 from typing import NamedTuple
 
@@ -29,7 +29,7 @@ from tools.bench.jobs import SMALL_FILES, Job, run_fio, stop_daemons, writing
 from tools.cluster.cluster import enrol, eventually, unite
 from tools.cluster.deviations import for_benchmark
 from tools.cluster.hosts import Hosts
-from tools.lab.download import download
+from tools.lab.download import download, download_for_guests
 from tools.lab.guest import Disk, Guest
 from tools.lab.lab import Lab
 from vastskyd.model.cluster.records import Encryption, Transport
@@ -60,6 +60,16 @@ resource bench {{
 }}
 """
 
+_TUNNEL = {HEAD: "10.79.0.1", STORE: "10.79.0.2"}
+_WIREGUARD = """\
+set -e
+ip link add wg0 type wireguard
+wg set wg0 listen-port 51820 private-key /run/wg.key \\
+    peer {peer_key} endpoint {peer_address}:51820 allowed-ips 10.79.0.0/24
+ip address add {address}/24 dev wg0
+ip link set wg0 up
+"""
+
 NVMET = """\
 set -e
 modprobe nvmet-tcp
@@ -87,16 +97,35 @@ def attach(head: Guest, name: str) -> str:
     return f"/dev/vastsky/{name}"
 
 
-def drbd(lab: Lab, deb: Path) -> str:
+def _unpack(guest: Guest, deb: Path) -> None:
+    guest.put("/run/package.deb", deb.read_bytes())
+    guest.run("dpkg --force-depends --unpack /run/package.deb", 60)
+
+
+def _start_wireguard(lab: Lab) -> None:
+    keys, new_key = {}, "umask 077; wg genkey | tee /run/wg.key | wg pubkey"
+    for name in _TUNNEL:
+        _unpack(lab[name], download_for_guests("wireguard-tools"))
+        keys[name] = lab[name].run(new_key).stdout.strip()
+    for name, peer in permutations(_TUNNEL):
+        fields = {"peer_key": keys[peer], "peer_address": lab[peer].address("A")}
+        lab[name].run(_WIREGUARD.format(address=_TUNNEL[name], **fields), 60)
+
+
+def drbd(lab: Lab, deb: Path, *, has_wireguard: bool = False) -> str:
     """Starts a replicated device without a first copy of everything."""
     head, store = lab[HEAD], lab[STORE]
+    addresses = {name: lab[name].address("A") for name in (HEAD, STORE)}
+    if has_wireguard:
+        _start_wireguard(lab)
+        addresses = _TUNNEL
     resource = DRBD_RESOURCE.format(
-        head=HEAD, head_disk=_real(head, SPARE), head_address=head.address("A"),
-        store=STORE, store_disk=_real(store, SPARE), store_address=store.address("A"),
+        head=HEAD, head_disk=_real(head, SPARE), head_address=addresses[HEAD],
+        store=STORE, store_disk=_real(store, SPARE), store_address=addresses[STORE],
     )  # fmt: skip
     for guest in (head, store):
-        guest.put("/run/drbd-utils.deb", deb.read_bytes())
-        guest.run("dpkg --force-depends --unpack /run/drbd-utils.deb && modprobe drbd", 60)
+        _unpack(guest, deb)
+        guest.run("modprobe drbd", 60)
         guest.put(_RESOURCE_FILE, resource.encode())
         guest.run(f"{_DRBDADM} create-md --force bench && {_DRBDADM} up bench", 60)
     connected = f"{_DRBDADM} cstate bench | grep -q Connected"
@@ -138,6 +167,7 @@ class Plan(NamedTuple):
     warm: bool
     encryption: Encryption
     pgbench_s: int
+    has_wireguard: bool
 
 
 def _only_nbd(plan: Plan) -> Plan:
@@ -162,7 +192,7 @@ def run_without_cache(lab: Lab, drbd_utils: Path, plan: Plan) -> None:
     copies = {how: attach(lab[HEAD], name) for name, how in twice.items()}
     one = {f"one copy over {each.label}": attach(lab[HEAD], each) for each in singles}
     stop_daemons(lab)
-    copies = {"DRBD": drbd(lab, drbd_utils)} | copies
+    copies = {"DRBD": drbd(lab, drbd_utils, has_wireguard=plan.has_wireguard)} | copies
     if Disks.FAST in disks:
         compare(Disks.FAST.heading, hosts, copies, rounds, jobs)
         _compare_pgbench(Disks.FAST, hosts, copies, plan)
@@ -188,7 +218,7 @@ def run_with_slow_flushes(lab: Lab, drbd_utils: Path, plan: Plan) -> None:
         create(lab[HEAD], name, f"--copies 2 {how}")
     copies = {how: attach(lab[HEAD], name) for name, how in twice.items()}
     stop_daemons(lab)
-    copies = {"DRBD": drbd(lab, drbd_utils)} | copies
+    copies = {"DRBD": drbd(lab, drbd_utils, has_wireguard=plan.has_wireguard)} | copies
     for device in copies.values():  # else DRBD's first run would pay for its activity log
         run_fio("--rw=write:4092k --bs=4k --iodepth=32 --runtime=5", lab[HEAD], device)
     for kind in (each for each in FLUSHING if each in plan.disks):
@@ -202,7 +232,7 @@ def start(
     lab: Lab, debs: Sequence[Path], disks: Mapping[str, Sequence[Disk]], encryption: str = "none"
 ) -> None:
     """Starts a cluster in which the first disk of each host is enrolled."""
-    hosts = Hosts(lab, heads=(HEAD,), stores=(STORE,))
+    hosts = Hosts(lab, heads=(HEAD,), stores=tuple(each for each in disks if each != HEAD))
     lab.up(disks, debs=debs, prepare=lambda guest: guest.run(_PREPARE, 60))
     unite(hosts, disks[HEAD][0].name, for_benchmark(encryption))
     if {disk.slow_flush for disk in hosts.disks()} != {disks[HEAD][0].has_cache}:
