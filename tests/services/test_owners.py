@@ -56,8 +56,10 @@ class Volume:
         return self.head.step("mount_start", f"{self.account}\n{stubs}")
 
     def set_account(self, uid, gid, host=""):
+        """The account comes from a directory service, so /etc/passwd does not have it."""
         self.account = f"""id() {{ [[ $1 == -u ]] && echo {uid} || echo {gid}; }}
-            getent() {{ echo db:x:{uid}:{gid}::/:; }}
+            getent() {{ [[ $1 == passwd ]] && echo db:x:{uid}:{gid}::/:; }}
+            timeout() {{ "${{@:2}}"; }}
             HOSTNAME={host or f"head-{uid}-{gid}"}"""
 
     def mount(self, *ids, **options):
@@ -206,6 +208,18 @@ def test_files_follow_an_account_that_an_administrator_renumbers(volume, before,
     for ids in ("4001:4001", after):
         volume.mount(*ids.split(":"))
         assert volume.ids(". own") == [ids] * 2
+
+
+@pytest.mark.long
+def test_an_unmount_asks_for_the_account_only_after_chgrp_and_does_not_need_it(volume):
+    hung = 'timeout() { : >/run/asked; command timeout "$1" sleep infinity; }'
+    for script in ("true", "chgrp -R 4005 ."):
+        assert not volume.head.path("/run/asked").exists()
+        volume.mount(4001)
+        volume.sh(script)
+        assert volume.head.step("mount_stop", hung) == ""
+        assert not volume.head.is_mounted()
+    assert volume.head.path("/run/asked").exists()
 
 
 @pytest.mark.default_cases("4001-4002")

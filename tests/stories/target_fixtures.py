@@ -72,6 +72,11 @@ class HeadSystemd(Systemd):
     def __init__(self, head: Head) -> None:
         super().__init__(head.path(RELAY))
 
+    async def run(self, command):
+        """`systemd-run --wait` would need a message bus."""
+        once = ("systemd-run", "--quiet", "--collect", "--service-type=oneshot")
+        await run_on_head((*once, "--", *command), HANG_LIMIT_S)
+
     async def peek(self, units):
         return _in_real_loop(super().peek(units))
 

@@ -1,10 +1,12 @@
 """Heads whose accounts have different IDs."""
 
+import asyncio
 import os
 
 import pytest
 
 from tests.stories.site_fixtures import MOUNT, story
+from vastskyd.head.volume_services import POLL_S
 
 CAPABILITY = bytes.fromhex("0100000200200000") + bytes(12)  # CAP_NET_RAW
 
@@ -42,6 +44,33 @@ async def test_two_accounts_with_exchanged_ids_fail_over_and_return(site):
     assert accounts(site.n1) == ["db:db", "web:web", "root:root"]
     assert site.n1.sh(f"stat -c %a:%U:%G {program}") == "6755:db:web"
     assert os.getxattr(site.n1.path(program), "security.capability") == CAPABILITY
+
+
+def renumber(head, gid):
+    """Like `groupmod --gid`, which cannot replace the head's files."""
+    (head.disk / "etc/passwd").write_text(f"root:x:0:0::/:\ndb:x:4001:{gid}::/:\n")
+    (head.disk / "etc/group").write_text(f"root:x:0:\ndb:x:{gid}:\n")
+
+
+@pytest.mark.default_cases("4005-4005-4005")
+@pytest.mark.parametrize(
+    ("here", "there", "shown"), [(4005, 4005, 4005), (4005, 4001, 4001), (4001, 4005, 4001)]
+)
+@story
+async def test_files_stay_with_their_group_after_chgrp_and_a_power_cut(site, here, there, shown):
+    """In the last case the group is not the owner's, but has the owner's gid of the next head."""
+    renumber(site.n1, 4001)
+    renumber(site.n2, there)
+    site.n2.sh("hostname other")
+    await site.serve("--owner db")
+    site.n1.sh(f"install -o db -g db /dev/null {MOUNT}/table")
+    await asyncio.sleep(POLL_S + 1)
+    renumber(site.n1, here)
+    site.n1.sh(f"chgrp -R 4005 {MOUNT}; sync -f {MOUNT}")
+    await asyncio.sleep(POLL_S + 1)
+    site.power_cut("n1")
+    await site.reaches("serving", "n2")
+    assert site.n2.sh(f"cd {MOUNT}; stat -c %g . table").split() == [str(shown)] * 2
 
 
 async def is_ok(site):

@@ -202,7 +202,7 @@ class VolumeTarget(Protocol):
 
     async def status(self, volume: VolumeId) -> ServiceStatus:
         """Returns the state of a served volume, and announces its address again. This does not
-        access the volume."""
+        access the volume, except once to record that its owner's group was renumbered."""
 
     async def pending(self, volume: VolumeId) -> PendingStep | None:
         """Returns the unit that a `serve` or `stop` in progress waits for, if any. This changes

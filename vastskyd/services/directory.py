@@ -119,6 +119,10 @@ class SettingsDirectory:
         """Returns whether a file exists, such as `mounted` or `announced` of the steps."""
         return (self.path / marker).exists()
 
+    def step(self, name: str) -> tuple[str, ...]:
+        """Returns the command that runs a step outside its unit."""
+        return "/bin/bash", str(self.path / "steps"), name
+
     def has_outdated_steps(self, wanted: Serving | None = None) -> bool:
         """Returns whether a release before the previous one wrote the steps. They last until the
         volume stops, so they can outlive several upgrades. They must support `wanted`."""
@@ -147,6 +151,10 @@ class SettingsDirectory:
     def lacks_reload(self, serving: Serving) -> bool:
         """Returns whether the further addresses differ from those of the settings."""
         return {each.address for each in self.further_addresses()} != {*serving.further_addresses}
+
+    def owner_gid(self) -> int | None:
+        """Returns the gid that the owner had when the volume was mounted, if the steps know it."""
+        return int(text) if (text := self._read("gid")) else None
 
     def _read(self, name: str) -> str:
         with suppress(FileNotFoundError):

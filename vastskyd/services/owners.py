@@ -104,7 +104,7 @@ class _Record:
     def __init__(self, fields: dict[str, Any]) -> None:
         self.name = str(fields["name"])
         self.ids = _number(fields["ids"][0]), _number(fields["ids"][1])
-        # The owner's gid on the head that has last mounted the volume, then and at the unmount.
+        # The owner's gid on the head that has last mounted the volume, then and after a `groupmod`.
         shown = fields.get("shown", fields["ids"][1])
         self._shown_gid = _number(shown)
         self._renumbered_gid = _number(fields.get("renumbered", shown))

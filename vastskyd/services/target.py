@@ -51,6 +51,7 @@ from vastskyd.services.directory import ROOT, Applied, SettingsDirectory
 from vastskyd.services.guards import Guards
 from vastskyd.services.monitor import Monitor
 from vastskyd.services.needs import accounts, unmet
+from vastskyd.services.owner_groups import OwnerGroups
 from vastskyd.services.turns import Turns
 from vastskyd.services.units import idle_units, progress, skipped_units, triggers
 from vastskyd.services.units.polled_units import INVOCATIONS, PolledUnits
@@ -79,6 +80,7 @@ class ServedVolumes:
         self._monitor = Monitor(
             self.iscsi, self._polled, self.root, self.proc, self.sys, self.interfaces
         )
+        self._groups = OwnerGroups(self.systemd, self.proc)
         self._turns = Turns(self.proc)
         self._guards = Guards(self.systemd, self.root, self.proc)
 
@@ -123,6 +125,7 @@ class ServedVolumes:
             return ServiceStatus(disconnected=applied is not None)
         if applied.volume.serving.address and directory.has("announced"):
             self._announcement(applied.volume).send()
+        await self._groups.follow(applied.volume, directory)
         return await self._monitor.status(applied, self._announcements.get(volume))
 
     async def pending(self, volume: VolumeId) -> PendingStep | None:
@@ -173,7 +176,9 @@ class ServedVolumes:
         return await unmet(needs, self.systemd, mount_points=mount_points)
 
     async def accounts(self, needs: Sequence[Need]) -> list[Account]:
-        return await accounts(needs, self.systemd)
+        found = await accounts(needs, self.systemd)
+        self._groups.set_accounts(found)
+        return found
 
     async def inspect_mount_points(self, paths: Sequence[str]) -> list[MountPointState]:
         return await asyncio.to_thread(mount_points.inspect, paths, self.root, self.proc)
@@ -421,7 +426,7 @@ class ServedVolumes:
         # This also cancels a start that is still in progress.
         await self.systemd.job("stop", plan.address(applied.volume))
         if directory.has("announced"):  # systemd does not repeat a failed stop, nor report it
-            await self.systemd.run(("/bin/bash", str(directory.path / "steps"), "address_stop"))
+            await self.systemd.run(directory.step("address_stop"))
 
     async def disconnect(self, volume: VolumeId) -> None:
         mains = [each.volume for each in self._applied_volumes() if each.has_follower(volume)]
@@ -472,6 +477,7 @@ class ServedVolumes:
             await self.withdraw_address(volume.volume)
         self._refusals.pop(volume.volume, None)
         self._kill_locks.pop(volume.volume, None)
+        self._groups.forget(volume.volume)
         if directory.has("steps"):
             await self.systemd.reset_failed([plan.unit("*", volume.volume)])
             directory.remove()
@@ -492,6 +498,6 @@ class ServedVolumes:
             await self.systemd.job("start", plan.foundations(volume)[:1])
         except DeviceError:  # no unit starts during a shutdown
             with suppress(DeviceError):
-                await self.systemd.run(("/bin/bash", str(directory.path / "steps"), "mount_stop"))
+                await self.systemd.run(directory.step("mount_stop"))
                 return
         raise BusyError(reason, hint="`fuser -vm` with the mount point lists the programs using it")

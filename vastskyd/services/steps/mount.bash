@@ -153,12 +153,12 @@ mount_reload() {
 mount_stop() {
     [[ ! -e $SETTINGS/mounted ]] || release_mount
     unpin_mount_point
-    rm -f "$SETTINGS/mounted" "$SETTINGS/owner"
+    rm -f "$SETTINGS/mounted" "$SETTINGS/gid"
 }
 
 release_mount() {
     [[ -z $EXPORTED_AS ]] || stop_exporting_servers
-    record_renumbering
+    record_group || true # for a change since the last poll
     SNAPSHOTS='' mount_versions
     release_other_mounts
     # A snapshot keeps the mount busy for a moment.

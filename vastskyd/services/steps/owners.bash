@@ -13,18 +13,17 @@ set_owner() {
         "files' owners; move the volume to a head that still runs 0.10.0, or mount" \
         "/dev/vastsky/$NAME yourself, correct the owners with chown, and $output"
     ((status == 0)) || fail "cannot mount $MOUNT for the user $OWNER: $output"
-    printf '%s\n' "$OWNER" "$gid" >"$SETTINGS/owner"
+    printf %s "$gid" >"$SETTINGS/gid"
 }
 
-# Only this head can tell a `chgrp -R` after `groupmod` from one to another group.
-record_renumbering() {
-    local mounted uid gid
-    [[ -s $SETTINGS/owner && ! -e $SETTINGS/fenced ]] || return 0
-    mapfile -t mounted <"$SETTINGS/owner"
-    # A move must not wait for a directory server.
-    IFS=: read -r _ _ uid gid _ < <(getent -s files passwd -- "${mounted[0]}") || return 0
-    [[ $gid == "${mounted[1]}" ]] ||
-        run_owners "${mounted[0]}" "$uid" "$gid" "$HOSTNAME" renumbered || true
+# Only this head can tell a `chgrp -R` after `groupmod` from one to another group, so it records the
+# owner's present gid for the next head. See owner_groups.py.
+record_group() {
+    local uid gid
+    [[ -s $SETTINGS/gid && ! -e $SETTINGS/fenced ]] || return 0
+    [[ $(stat -c %g "$MOUNT") != "$(<"$SETTINGS/gid")" ]] || return 0
+    IFS=: read -r _ _ uid gid _ < <(timeout 3 getent passwd -- "$OWNER") || return
+    [[ $gid == "$(<"$SETTINGS/gid")" ]] || run_owners "$OWNER" "$uid" "$gid" "$HOSTNAME" renumbered
 }
 
 run_owners() { python3 -IS "$SETTINGS/owners.py" "$MOUNT" "$(<"$SETTINGS/mounted")" "$@"; }
