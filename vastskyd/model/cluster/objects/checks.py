@@ -105,7 +105,8 @@ def check_ssl_mode(url: str) -> None:
         raise InvalidError(
             "the index URL needs a valid sslmode, which says how its server is verified",
             hint="add the parameters sslmode=verify-full&sslrootcert=FILE, with a CA file below"
-            " /etc on every head; or sslmode=prefer, if you trust the network",
+            " /etc on every head, readable by all users; or sslmode=prefer, if you trust the"
+            " network",
         )
 
 
