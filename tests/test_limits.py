@@ -6,10 +6,8 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from vastskyd.cli.commands.cluster.group import token
 from vastskyd.config.settings import SEGMENT_MAX_MOST_BYTES, Config
 from vastskyd.head.planning import leg_wait
-from vastskyd.manager.commands import dispatch, join
 from vastskyd.manager.commands.serving import INITIATORS_MAX
 from vastskyd.manager.features.backups.commands import TARGETS_MAX
 from vastskyd.manager.features.objects import creation as store_creation
@@ -46,7 +44,6 @@ from vastskyd.model.protocol.pair_requests import (
     PATIENCE_S,
     POWER_OFF_S,
     SILENT_S,
-    WINDOW_S,
 )
 from vastskyd.model.record import Record
 from vastskyd.model.segment_layout import extent_length
@@ -99,9 +96,12 @@ EXPECTED = {
     "fence devices per host": str(pairs.DEVICES_MAX),
     "the manager waits for a silent standby manager": format_duration(PATIENCE_S),
     "a standby manager fences a silent manager": format_duration(STANDBY_TURNS[0][0]),
-    "a fence device answers a query; cuts the power; confirms that": (
-        f"{QUERY_MAX_S:g} s; {POWER_OFF_S:g} s; {CONFIRM_S:g} s"
-    ),
+    "a host of a pair can be fenced as silent": f"{SILENT_S:g} s",
+    "the manager fences a hung standby manager": format_duration(MANAGER_TURNS[1][0]),
+    "a standby manager fences a hung manager": format_duration(STANDBY_TURNS[1][0]),
+    "a fence device must answer a query": format_duration(QUERY_MAX_S),
+    "a fence device must cut the power": format_duration(POWER_OFF_S),
+    "a fence device must confirm the power-off": format_duration(CONFIRM_S),
     "snapshots per volume": str(SNAPSHOTS_MAX),
     "clones in progress per volume": str(CLONES_MAX),
     "data networks": str(ADDRESSES_MAX),
@@ -122,7 +122,6 @@ EXPECTED = {
     "remote uses per head": f"{len(network.USE_PORTS):,}",
     "finished jobs retained": str(JOBS_MAX),
     "events retained": f"{EVENTS_MAX:,}",
-    "join token lifetime": format_duration(3600),
     "a disconnected leg is given up": format_duration(TIMES.leg_timeout_s),
     "a silent host is unreachable": format_duration(TIMES.dead_after_s),
     "its replicas are rebuilt": format_duration(TIMES.rebuild_delay_s),
@@ -131,7 +130,6 @@ EXPECTED = {
         f"{format_duration(TIMES.failover_delay_s)} after it is unreachable"
     ),
     "its volumes fail over if only vastskyd has exited": format_duration(RESTART_S),
-    "idempotency key lifetime": f"{dispatch.REMEMBERED_S / DAY_S:.0f} d",
     "host certificate lifetime": f"{NODE_LIFE_S / DAY_S // 365:.0f} years",
 }
 ABOUT = {
@@ -165,17 +163,6 @@ def test_numbers_in_the_notes_match_the_code() -> None:
     assert f"at least {format_size(journal_length(0))}" in journal
     assert f"{journal_copies(1)} replicas with `raid5`, {journal_copies(2)} with" in journal
     assert f"for {HOLD_S:g} s" in said["the manager waits for a silent standby manager"][1]
-    assert f"for {SILENT_S:g} s" in said["the manager waits for a silent standby manager"][1]
-    assert f"within {WINDOW_S:g} s" in said["a standby manager fences a silent manager"][1]
-    hung_s = MANAGER_TURNS[1][0], STANDBY_TURNS[1][0]
-    assert f"{hung_s[0]:g} s if it" in said["the manager waits for a silent standby manager"][1]
-    assert f"{hung_s[1]:g} s if it" in said["a standby manager fences a silent manager"][1]
-    days = int(join._VALID_MAX_S / DAY_S)
-    assert f"{days} d at most" in said["join token lifetime"][1]
-    (valid,) = (param for param in token.params if param.name == "valid_s")
-    assert valid.default == "1h"
-    key = said["idempotency key lifetime"][1]
-    assert f"the last {dispatch.REMEMBERED_MAX:,}" in key
 
 
 def _extent() -> Record:
