@@ -19,18 +19,29 @@ from vastskyd.model.state.desired_state import VolumeSpec
 
 
 class Phase(Enum):
-    """The phases of a reconcile pass, in order. docs/internals/architecture.md explains it."""
+    """The phases of a reconcile pass, in order. All but the first repeat until nothing changes."""
 
     REPORTS = auto()
+    """Records the reported leg states, which fencing and repairs need. It runs once, because a leg
+    may advance only one state per report."""
     HARDWARE = auto()
+    """Records nodes, disks and extents, so that later phases avoid failed disks and reuse space."""
     VOLUMES = auto()
+    """Completes creation and growth. A full thin pool stops writes, so pools get space first."""
     SCHEDULES = auto()
+    """Starts snapshots and backups, which need current pools."""
     TASKS = auto()
+    """Assigns the scheduled work to heads, and requests attachments from the next phase."""
     ATTACHMENTS = auto()
+    """A failover replaces the attachment of a lost head before that attachment can advance."""
     SERVICES = auto()
+    """The jobs of mounts, shares and object stores end by the state of the attachment."""
     LEGS = auto()
+    """Copying depends on the volume's head. Lost legs precede conversions and rebalancing."""
     SCRUBS = auto()
+    """Scrubs use only the copy budget that rebuilds leave."""
     JOBS = auto()
+    """Ends jobs and samples their progress, with the results of the whole round."""
 
 
 CANCELLED = "it was cancelled"
