@@ -1,7 +1,8 @@
 """Decides whether a host of a pair switches the other one off now. It is pure.
 
 No acknowledged write depends on this decision, which only limits the outages that fencing can
-cause. docs/internals/safety.md explains it.
+cause. The other host must have failed, the evidence must be current, this host must be able to
+serve alone, and it must be its turn.
 """
 
 from typing import Final
@@ -25,6 +26,7 @@ STANDBY_PROBE_S: Final = 4.91
 
 # Once the network works, a running vastskyd reconnects in less than this.
 HUNG_S: Final = 12.0
+# An order to an unreachable device would arrive when the network returns, so evidence expires.
 PROBE_AGE_MAX_S: Final = 0.5
 DEVICE_AGE_MAX_S: Final = 6.0
 # A device that answers may show that the network has just returned. The probe then needs this long
