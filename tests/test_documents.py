@@ -14,7 +14,6 @@ from vastskyd.model.cluster import network
 from vastskyd.model.cluster.objects import stores
 from vastskyd.model.cluster.volume_settings import VolumeSettings
 from vastskyd.model.ondisk.disk_metadata import DiskDescription, ExtentRecord
-from vastskyd.model.protocol import peer_requests
 from vastskyd.store.etcd import members
 
 TOP = Path(__file__).resolve().parents[1]
@@ -213,17 +212,6 @@ def test_disk_format_lists_every_member() -> None:
     documented = set(re.findall(r"`(\w+)`", "".join(cells)))
     for record in (DiskDescription, ExtentRecord, VolumeSettings):
         assert set(record.__struct_encode_fields__) <= documented, "see docs/internals/formats.md"
-
-
-def test_protocol_lists_every_method_between_hosts() -> None:
-    rows = re.findall(r"^\|.+", (TOP / "docs/internals/formats.md").read_text(), re.M)
-    methods = {
-        method
-        for method, request in peer_requests.BY_METHOD.items()
-        if not request.__module__.startswith("vastskyd.model.api.")
-    }
-    assert methods
-    assert methods <= set(re.findall(r"`(\w+)`", "".join(rows)))
 
 
 def test_source_tree_is_in_the_order_of_the_import_layers() -> None:

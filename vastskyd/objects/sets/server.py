@@ -1,4 +1,4 @@
-"""Serves a local set to the other gateways. docs/internals/formats.md lists the requests."""
+"""Serves a local set to the other gateways. Any certificate of the store's CA has access."""
 
 import asyncio
 import re
