@@ -2,13 +2,37 @@
 
 import asyncio
 import itertools
+from unittest.mock import AsyncMock
 
 import pytest
 
+from vastskyd.kernel import subprocesses
 from vastskyd.services.units.systemd import Systemd
 from vastskyd.simulator.loop import run
 
 WAITING = {"SubState": "auto-restart", "NRestarts": "0"}
+
+
+@pytest.fixture
+def commands(monkeypatch):
+    monkeypatch.setattr(subprocesses, "run", mock := AsyncMock())
+    return mock
+
+
+def waited_s(states) -> float:
+    answers = iter(states)
+
+    class Scripted(Systemd):
+        async def show(self, units, _properties):
+            return {unit: next(answers) for unit in units}
+
+    async def wait() -> float:
+        clock = asyncio.get_running_loop().time
+        began_s = clock()
+        await Scripted().await_restarts(["db.service"])
+        return clock() - began_s
+
+    return run(wait())
 
 
 @pytest.mark.parametrize(
@@ -18,21 +42,17 @@ WAITING = {"SubState": "auto-restart", "NRestarts": "0"}
         ([WAITING] * 10 + [{"SubState": "start", "NRestarts": "1"}], 5),
         ([WAITING, WAITING, WAITING | {"NRestarts": "3"}], 1),
         ([{"ActiveState": "deactivating", "NRestarts": "0"}] * 2 + [WAITING] * 2 + [{}], 2),
-        (itertools.repeat(WAITING), 15),
+        ([WAITING] * 30 + [{"SubState": "start", "NRestarts": "1"}], 15),
     ],
-    ids=["failed", "restarted", "keeps crashing", "still stopping", "long delay"],
+    ids=["failed", "restarted", "keeps crashing", "still stopping", "at the limit"],
 )
-def test_wait_ends_with_the_restart_or_at_its_limit(states, expected_s) -> None:
-    answers = iter(states)
+def test_wait_ends_with_the_restart(commands, states, expected_s) -> None:
+    assert waited_s(states) == pytest.approx(expected_s, abs=0.1)
+    commands.assert_not_called()
 
-    class Scripted(Systemd):
-        async def show(self, units, _properties):
-            return {unit: next(answers) for unit in units}
 
-    async def waited_s() -> float:
-        clock = asyncio.get_running_loop().time
-        began_s = clock()
-        await Scripted().await_restarts(["db.service"])
-        return clock() - began_s
-
-    assert run(waited_s()) == pytest.approx(expected_s, abs=0.1)
+@pytest.mark.parametrize("state", [WAITING, {"ActiveState": "deactivating"}], ids=["delay", "stop"])
+def test_a_unit_that_takes_longer_gets_a_restart_job(commands, state) -> None:
+    assert waited_s(itertools.repeat(state)) == pytest.approx(15, abs=0.1)
+    [call] = commands.call_args_list
+    assert call.args[0] == ("systemctl", "restart", "--no-block", "--", "db.service")

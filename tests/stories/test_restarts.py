@@ -78,6 +78,20 @@ async def test_unit_that_waits_for_its_restart_moves_after_its_third_end(site: S
 
 @pytest.mark.long
 @story
+async def test_unit_with_a_long_restart_delay_gets_all_starts_of_its_limit(site: Site) -> None:
+    site.install(f"{UNIT}.d/to-limit.conf", "[Unit]\nStartLimitIntervalSec=1h\nStartLimitBurst=3")
+    await serve(site, "Restart=always", "RestartSec=1h")
+    await asyncio.sleep(STABLE_S)  # systemd 252 forgets the count when the guard reloads it
+    site.n1.sh(f"systemctl reset-failed {UNIT}; systemctl restart {UNIT}")
+    for head in ("n1", "n1", "n2"):
+        assert site.n1.shown(UNIT) == "active"
+        kill(site, "auto-restart")
+        await asyncio.sleep(STABLE_S + 8 * POLL_S)
+        await site.reaches("serving", head)
+
+
+@pytest.mark.long
+@story
 async def test_restarts_by_hand_and_of_vastskyd_do_not_count(site: Site) -> None:
     await serve(site, "Restart=always", "RestartSec=0")
     site.n1.sh(f"systemctl restart {UNIT}")

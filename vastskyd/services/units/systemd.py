@@ -74,16 +74,21 @@ class Systemd:
 
     async def await_restarts(self, units: Sequence[str]) -> None:
         """Waits until systemd has begun to restart the units that have ended. A start before that
-        counts twice towards the start limit (service_start in service.c)."""
+        counts twice towards the start limit (service_start in service.c). A restart job counts
+        once, so units that take too long get one. Queued at once, it would often stop a unit that
+        systemd has just started."""
+        clock = asyncio.get_running_loop().time
         first = now = await self.show(units, _OF_RESTART)
-        for _ in range(int(_RESTART_WAIT_S / _RESTART_POLL_S)):
-            waiting = [
-                unit
-                for unit, values in now.items()
-                if {values.get("ActiveState"), values.get("SubState")} & _BEFORE_RESTART
-                and values.get("NRestarts") == first[unit].get("NRestarts")
-            ]
-            if not waiting:
+        deadline_s = clock() + _RESTART_WAIT_S
+        while waiting := [
+            unit
+            for unit, values in now.items()
+            if {values.get("ActiveState"), values.get("SubState")} & _BEFORE_RESTART
+            and values.get("NRestarts") == first[unit].get("NRestarts")
+        ]:
+            if clock() >= deadline_s:
+                command = ("systemctl", "restart", "--no-block", "--", *waiting)
+                await subprocesses.run(command, _QUERY_TIMEOUT_S)
                 return
             await asyncio.sleep(_RESTART_POLL_S)
             now = await self.show(waiting, _OF_RESTART)
