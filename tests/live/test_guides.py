@@ -59,7 +59,6 @@ ASSUMED = {
     "shares": {"volume set": "snapshot create office@monday", "volume serve": DATA,
                "share adopt home": "volume create home 1G --attach; volume detach home"},
     "snapshots": {"": f"{DATA}; volume create golden 1G",
-                  "snapshot create --atomic": "volume create mail 1G; volume create spool 1G",
                   "snapshot create db": GROUP,
                   "volume attach": "snapshot create data@monday"},
     "virtual-machines": {"volume set vm1-data": "volume create vm1-data 1G --for-guest --shared"},
