@@ -23,8 +23,7 @@ class Remedy(StrEnum):
     MANAGER_FAILURE = "Manager failure"
     NO_MANAGER = "No manager answers"
     DAMAGE = "Unreadable or differing blocks"
-    SERVICES = "Services, shares and object stores"
-    DAEMON = "Daemon problems"
+    STORES = "Object store failure"
 
 
 class Row(msgspec.Struct, frozen=True):
@@ -166,7 +165,7 @@ class ProblemKind(StrEnum):
     MANAGER_AWAY = Row(
         "manager-away",
         Severity.WARNING,
-        Remedy.MANAGER_FAILURE,
+        None,
         "One of several managers is unreachable.",
         phrases=("managers unreachable",),
     )
@@ -403,7 +402,7 @@ class ProblemKind(StrEnum):
     SERVICE_FAILED = Row(
         "service-failed",
         Severity.ERROR,
-        Remedy.SERVICES,
+        None,
         "A head cannot mount a served volume, or start one of its services; or a share cannot"
         " log in to its domain. It keeps retrying.",
         phrases=("is not served on",),
@@ -473,14 +472,14 @@ class ProblemKind(StrEnum):
     STORE_FAILED = Row(
         "store-failed",
         Severity.ERROR,
-        Remedy.SERVICES,
+        Remedy.STORES,
         "An object store does not answer, its index volume is missing, or its deletion has failed.",
         phrases=("object store … does not answer", "whose index is missing"),
     )
     STORE_DEGRADED = Row(
         "store-degraded",
         Severity.ERROR,
-        Remedy.SERVICES,
+        Remedy.STORES,
         "A set of an object store does not answer or is partly deleted, or too few sets accept"
         " new files.",
         phrases=("object store … is degraded", "is partly deleted"),
@@ -687,7 +686,7 @@ class ProblemKind(StrEnum):
     NODE_FAILS = Row(
         "node-fails",
         Severity.WARNING,
-        Remedy.DAEMON,
+        None,
         "A task on a node keeps failing, or a prerequisite is missing.",
         phrases=(
             "missing programs",
