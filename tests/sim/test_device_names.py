@@ -1,8 +1,12 @@
 """Volumes whose devices get their names late."""
 
 import asyncio
+import json
+
+import pytest
 
 from tests.sim.cluster import SimCluster
+from tests.sim.fixtures.moves import must
 from tests.sim.fixtures.volumes import at_the_end, writing
 from tests.sim.shapes import simulated
 from vastskyd.model.api import requests
@@ -36,10 +40,24 @@ async def test_a_volume_is_attached_once_programs_find_it_under_its_name(
 async def test_a_rename_warns_if_the_head_cannot_rename_the_device(cluster: SimCluster) -> None:
     await cluster.create()
     await cluster.attach("v", "h2")
-    assert not (await cluster.ask(requests.RenameVolume(volume="v", name="w"))).warnings
-    await cluster.until("it is renamed", 5, lambda: cluster.world.hosts["h2"].has_volume("w"))
+    assert "warning" not in await must(cluster, "volume rename v w")
     cluster.world.kill_daemon("h2", 20)
     await asyncio.sleep(2)
-    (warning,) = (await cluster.ask(requests.RenameVolume(volume="w", name="x"))).warnings
-    assert warning.startswith("h2 is unreachable, so /dev/vastsky/w stays")
+    assert "its device on h2 is still /dev/vastsky/w" in await must(cluster, "volume rename w x")
     assert cluster.world.hosts["h2"].has_volume("w")
+    assert (await cluster.volume("x")).device == "/dev/vastsky/w"
+
+
+@pytest.mark.parametrize("options", ["", "--encrypt", "--thin"])
+@simulated(lambda: SimCluster(7))
+async def test_swapped_names_are_on_the_devices_when_the_commands_end(
+    cluster: SimCluster, options: str
+) -> None:
+    await cluster.load_key("h2")
+    await must(cluster, f"volume create v 8M --attach h2 {options}")
+    await must(cluster, "volume create new 8M --attach h2")
+    head = cluster.world.hosts["h2"]
+    await must(cluster, "volume rename v old")
+    assert head.has_volume("old")
+    assert json.loads(await must(cluster, "volume rename new v --json"))["device"].endswith("/v")
+    assert not head.has_volume("new")

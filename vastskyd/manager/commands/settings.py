@@ -28,7 +28,6 @@ from vastskyd.model.cluster.luns import check_lun_number, check_serial
 from vastskyd.model.cluster.records import Role, Volume
 from vastskyd.model.cluster.serving import ServiceKind
 from vastskyd.model.cluster.volume_settings import values_of
-from vastskyd.model.device_names import volume_device
 from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.ids import ANY_HEAD, NodeId, volume_name
 from vastskyd.model.record import Record
@@ -81,14 +80,6 @@ def rename_volume(context: PlanningContext, request: requests.RenameVolume) -> N
     change_volume(context, volume, name=name)
     message = f"volume {volume.name} is now named {name}"
     context.event(Severity.INFO, "volume-renamed", volume.id, message)
-    on = volume.user_attachment()
-    heads = [on.head] if on and not volume.shared else []
-    for node in (*heads, *(use.node for use in volume.uses if use.has_access)):
-        if not context.node_status[node].online:
-            context.warnings.append(
-                f"{node} is unreachable, so {volume_device(volume.name)} stays this volume's device"
-                " there until it returns; do not reuse that name before"
-            )
 
 
 def set_standby(context: PlanningContext, request: requests.SetStandby) -> None:

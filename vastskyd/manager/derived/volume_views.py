@@ -22,7 +22,7 @@ from vastskyd.manager.state.caches import (
 from vastskyd.manager.state.clones import is_on_source, is_tentative, pending_obstacle
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.kept_legs import kept_extents
-from vastskyd.manager.state.leg_status import leg_statuses, reachable
+from vastskyd.manager.state.leg_status import leg_statuses, reachable, volume_status
 from vastskyd.manager.state.pools import is_thin, pool_report
 from vastskyd.manager.state.services import service_report, service_state
 from vastskyd.manager.state.space.geometry import full_copies
@@ -291,7 +291,7 @@ def count_attached(context: PlanningContext) -> Counter[NodeId]:
 def _volume_view(context: PlanningContext, volume: Volume, *, brief: bool) -> VolumeView:
     health, why, errors = assess(context, volume)
     statuses = leg_statuses(context, volume)
-    pool = pool_report(context, volume)
+    status, pool = volume_status(context, volume), pool_report(context, volume)
     attachment = None if volume.restoring else volume.user_attachment()
     nowhere = attachment is None or attachment.state is AttachmentState.UNFENCED
     parity_legs = LAYOUTS[volume.layout].parity_legs
@@ -305,7 +305,7 @@ def _volume_view(context: PlanningContext, volume: Volume, *, brief: bool) -> Vo
         errors=errors,
         head="" if attachment is None else attachment.head,
         attachment=None if attachment is None else attachment.state,
-        device="" if nowhere else volume_device(volume.name),
+        device="" if nowhere else volume_device((status and status.name) or volume.name),
         message="; ".join(filter(None, (why, change_note(context, volume), importing))),
         segments=() if brief else _segment_views(context, volume, volume.segments, statuses),
         sector_bytes=sector_bytes(context, volume),

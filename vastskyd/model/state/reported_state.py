@@ -335,6 +335,8 @@ class VolumeStatus(SparseRecord):
     """A `VolumeCause`, if one applies. It is a string so that later releases can add values."""
     io_blocked: bool = False
     """Its device has requests in flight, and has completed none for the longest permitted pause."""
+    name: str = ""
+    """The name that its device has in /dev/vastsky; empty without one, or if it is shared."""
 
     def has_cause(self, cause: VolumeCause) -> bool:
         return self.cause == cause

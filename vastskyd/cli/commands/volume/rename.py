@@ -3,6 +3,7 @@
 import os
 import time
 from contextlib import suppress
+from functools import cache
 
 import click
 
@@ -10,12 +11,13 @@ from vastskyd.cli.commands.volume.arguments import ask_volume, name_argument
 from vastskyd.cli.completion import volume_names
 from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import change_now
-from vastskyd.cli.notices import note
+from vastskyd.cli.notices import note, warn
 from vastskyd.cli.options import RequestOptions, change_options, not_empty
 from vastskyd.cli.output.text import say
 from vastskyd.cli.output.volume import announce_new_id
 from vastskyd.cli.simulation import is_simulated
 from vastskyd.model.api import requests
+from vastskyd.model.api.views import VolumeView
 from vastskyd.model.device_names import volume_device
 from vastskyd.model.errors import VastskyError
 
@@ -43,9 +45,10 @@ def rename(name: str, new: str, options: RequestOptions) -> None:
     was_here = not is_simulated() and os.path.exists(volume_device(name))
     with connect() as client:
         text = f"renamed volume {name} to {new}"
-        change_now(client, request, options, text, view=lambda: ask_volume(client, new))
+        renamed = cache(lambda: _wait_for_head(client, new))
+        change_now(client, request, options, text, view=renamed)
         with suppress(VastskyError):  # the volume is renamed all the same
-            if not options.dry_run and (owners := _schedule_owners(client, new)):
+            if not options.dry_run and (owners := _schedule_owners(client, renamed())):
                 say(
                     f"its backup schedule follows it, and also expires the backups {name}@TIME; to"
                     f" keep them: `vastskyctl backup schedule {' '.join(owners)} --off`", err=True,
@@ -54,17 +57,34 @@ def rename(name: str, new: str, options: RequestOptions) -> None:
         _wait_for_device(new)
 
 
-def _schedule_owners(client: Client, name: str) -> list[str]:
+def _wait_for_head(client: Client, name: str) -> VolumeView:
+    """Returns the volume once its former name is free for another device."""
+    for _ in range(round(_DEVICE_S / _PAUSE_S)):
+        view = ask_volume(client, name)
+        if view.device in ("", volume_device(view.name)):
+            return view
+        if view.health == "unknown":
+            break
+        time.sleep(_PAUSE_S)
+    warn(
+        f"its device on {view.head} is still {view.device}; do not reuse that name until"
+        f" `vastskyctl volume show {name}` shows the new one",
+        important=True,
+    )
+    return view
+
+
+def _schedule_owners(client: Client, view: VolumeView) -> list[str]:
     """Returns the volumes whose backup schedules cover this one: itself, or its main volume."""
-    view = ask_volume(client, name)
     targets = {each.target for each in view.backups if each.every_s}
     of_main = ask_volume(client, view.follows).backups if targets and view.follows else ()
     covered = targets & {each.target for each in of_main if each.every_s}
-    return [each for each, own in ((view.follows, covered), (name, targets - covered)) if own]
+    owners = ((view.follows, covered), (view.name, targets - covered))
+    return [each for each, own in owners if own]
 
 
 def _wait_for_device(name: str) -> None:
-    """Waits for the new device link, which the head creates asynchronously."""
+    """Waits until udev has created the new link on this host."""
     deadline_s = time.monotonic() + _DEVICE_S
     while not os.path.exists(volume_device(name)) and time.monotonic() < deadline_s:
         time.sleep(_PAUSE_S)
