@@ -26,9 +26,8 @@ QUESTIONS = {
     "how much RAM does a node need": "guide/planning.html#hardware-requirements",
     "which ports must the firewall allow": "guide/planning.html#firewalls",
     "resize a volume": "guide/volumes.html#growing-a-volume",
-    "the disks are full": "guide/layouts.html#when-a-pool-or-the-disks-are-full",
-    "pool is full": "guide/layouts.html#when-a-pool-or-the-disks-are-full",
-    "out of space": "guide/layouts.html#when-a-pool-or-the-disks-are-full",
+    "the disks are full": "guide/layouts.html#compacting-on-full-disks",
+    "out of space": "guide/layouts.html#thin-provisioning",
     "how do I take a snapshot": "guide/snapshots.html#creating-a-snapshot",
     "how do I recover after a power outage of the whole cluster": (
         "guide/troubleshooting.html#after-a-power-outage"
@@ -39,7 +38,6 @@ QUESTIONS = {
         "guide/shares.html#creating-a-share-to-export-files-over-nfs-or-smb"
     ),
     "send email alerts": "guide/monitoring.html#notifications",
-    "a host won't join": "guide/installation.html#if-a-host-cannot-join",
     "faults of other software": "reference/known-issues.html#faults-of-other-software",
 }
 ANSWERS_PAGE = """<script src="{site}/sections.js"></script>
