@@ -61,8 +61,7 @@ ASSUMED = {
     "snapshots": {"": f"{DATA}; volume create golden 1G",
                   "snapshot create db": GROUP,
                   "volume attach": "snapshot create data@monday"},
-    "virtual-machines": {"volume set vm1-data": "volume create vm1-data 1G --for-guest --shared"},
-    "volumes": {"": f"{NAS}; volume create old 1G"},
+    "volumes": {"": NAS},
 }  # fmt: skip
 
 
