@@ -250,7 +250,8 @@ class ManagerChanges:
                     return
         raise UnreachableError(
             f"etcd needs more than {self._limits.lease_s:.0f} s for a write",
-            hint="raise timeouts.dead_after_s on each of these hosts, and restart vastskyd",
+            hint="raise timeouts.dead_after_s on each of these hosts, and restart vastskyd on one"
+            " at a time",
         )
 
     async def _become_single(self, records: ClusterState) -> None:

@@ -20,7 +20,8 @@ from vastskyd.ports.shared_records import SharedLimits
 _DOWN_HINT: Final = "see `systemctl status vastsky-etcd` and `journalctl -u vastsky-etcd` there"
 _SLOW_HINT: Final = (
     "a majority of the managers must run vastsky-etcd.service and reach each other; if their CPUs"
-    " or system disks are slow, raise timeouts.dead_after_s on each and restart vastskyd"
+    " or system disks are slow, raise timeouts.dead_after_s on each, and restart vastskyd on one"
+    " at a time"
 )
 # Statuses that mean that etcd rejected the request, so a retry would not help.
 _REFUSED: Final = (
