@@ -27,7 +27,7 @@ from vastskyd.head.planning.leg_wait import (
 )
 
 TIMEOUTS = Timeouts(settings.Timeouts().leg_timeout_s)
-MANUAL = (FilePath(__file__).parents[2] / "docs/internals/data-path.md").read_text()
+MANUAL = (FilePath(__file__).parents[2] / "docs/reference/failures.md").read_text()
 # Besides the shortest, these end just before the leg timeout, a disk's retries, or a search's time.
 DURATIONS_S = (0.5, 4.5, 7.5, 12.5)
 
@@ -163,7 +163,7 @@ def sequences(first: World, length: int) -> Iterator[tuple[World, str]]:
 @pytest.mark.parametrize("length", long_except([3, 4], 3))
 @pytest.mark.parametrize("has_parity", [False, True])
 def test_every_wait_ends_within_the_documented_bound(has_parity: bool, length: int) -> None:
-    bounds = re.search(r"at most \*\*(\d+) s\*\*, or (\d+) s with parity", MANUAL)
+    bounds = re.search(r"within (\d+) s, or (\d+) s with parity", " ".join(MANUAL.split()))
     assert bounds
     bound_s, longest_s, states = int(bounds[1 + has_parity]), 0.0, set()
     for world, story in sequences(World().having(has_parity=has_parity), length):
@@ -200,10 +200,6 @@ def test_every_wait_ends_within_the_documented_bound(has_parity: bool, length: i
 def test_when_one_event_fails_a_leg(event: Event, mirrored_s: int, parity_s: int) -> None:
     assert event(World()).after(60).now_s == mirrored_s
     assert event(World().having(has_parity=True)).after(60).now_s == parity_s
-
-
-def test_the_manual_lists_every_state() -> None:
-    assert all(f"\n| {state.name.lower()} |" in MANUAL for state in State)
 
 
 def test_a_new_mask_and_its_removal_are_progress() -> None:

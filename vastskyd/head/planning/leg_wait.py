@@ -1,4 +1,4 @@
-"""Decides how long I/O waits for a leg. docs/internals/data-path.md has the table of states.
+"""Decides how long I/O waits for a leg.
 
 Only `advance` cuts a live connection, starts a search for bad sectors, or fails a leg. A wait has
 one deadline. A state may postpone it up to a common limit, and only progress ends the wait.
@@ -36,13 +36,13 @@ _SLOW_HOSTS_FROM_S = 30.0
 
 
 class State(Enum):
-    WORKING = auto()
-    STALLED = auto()
-    SEARCHING = auto()
-    MASKED = auto()
-    DISCONNECTED = auto()
-    PROVING = auto()
-    FAILED = auto()
+    WORKING = auto()  # requests are answered, or load explains their wait
+    STALLED = auto()  # requests wait without a reason, so the connection is cut
+    SEARCHING = auto()  # a request has failed, and a mask may help
+    MASKED = auto()  # the search has found bad sectors
+    DISCONNECTED = auto()  # the connection has died or was cut
+    PROVING = auto()  # a new path has not answered its first requests yet
+    FAILED = auto()  # the leg is dropped as soon as the quorum allows
 
 
 class Path(Enum):

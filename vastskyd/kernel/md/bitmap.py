@@ -12,6 +12,8 @@ from vastskyd.kernel import sysfs
 from vastskyd.model.units import KIB, MIB
 
 _CHUNK_MIN_BYTES = MIB
+# Smaller chunks would shorten a resync, but slow down random writes, because the first write to a
+# clean chunk waits for the bitmap.
 _CHUNK_MAX_BYTES = 64 * MIB
 _CHUNKS_MIN = 16
 
