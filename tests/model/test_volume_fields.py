@@ -75,3 +75,10 @@ def test_a_setting_survives_the_manifest_of_a_backup(name: str) -> None:
     values = {name: other_value(name)}
     volume = BackedUpVolume(id=PLAIN.id, name=PLAIN.name, size_bytes=PLAIN.size_bytes, **values)
     assert _described(_info(volume)) == volume
+
+
+@pytest.mark.parametrize("lun", [None, 0, 255])
+def test_the_names_of_a_lun_survive_the_manifest_of_a_backup(lun: int | None) -> None:
+    names = {"lun": lun, "serial": "db-01", "cluster": "0123456789abcdef"}
+    volume = BackedUpVolume(id=PLAIN.id, name=PLAIN.name, size_bytes=PLAIN.size_bytes, **names)
+    assert _described(_info(volume)) == volume

@@ -437,6 +437,8 @@ def _info(volume: BackedUpVolume, identity: str = "") -> VolumeInfo:
     settings = {"copies": str(volume.copies), "layout": volume.layout, "thin": thin}
     settings |= {"for_guest": "yes"} if volume.for_guest else {}
     settings |= {"exported": "yes"} if volume.exported else {}
+    settings |= {"serial": volume.serial, "cluster": volume.cluster} if volume.serial else {}
+    settings |= {} if volume.lun is None else {"lun": str(volume.lun)}
     return VolumeInfo(
         id=identity or volume.id,
         name=volume.name,
@@ -448,9 +450,11 @@ def _info(volume: BackedUpVolume, identity: str = "") -> VolumeInfo:
 
 
 def _described(info: VolumeInfo) -> BackedUpVolume:
-    copies = 0
+    copies, lun = 0, None
     with suppress(ValueError):
         copies = int(info.settings.get("copies", "")[:3])
+    with suppress(ValueError):
+        lun = int(info.settings.get("lun", "")[:4])
     key_id = info.settings.get("key_id", "")
     if key_id and not is_key_id(key_id):
         raise DamagedError(f"the backup of {info.name} has an invalid key id")
@@ -466,6 +470,9 @@ def _described(info: VolumeInfo) -> BackedUpVolume:
         exported=info.settings.get("exported") == "yes",
         key_id=key_id,
         commands=bounded_commands(info.commands),
+        lun=lun,
+        serial=info.settings.get("serial", ""),
+        cluster=info.settings.get("cluster", ""),
     )
 
 

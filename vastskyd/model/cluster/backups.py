@@ -244,6 +244,10 @@ class BackedUpVolume(SparseRecord):
     """They are only listed. On a restored volume, drivers would take it for the original."""
     commands: tuple[str, ...] = ()
     """The commands for its other settings. They are only shown, after a restore."""
+    lun: int | None = None
+    serial: str = ""
+    """Its names in an iSCSI export, which only a restore in `cluster` may give back."""
+    cluster: str = ""
 
 
 class UnreadableVolume(Record):

@@ -14,7 +14,7 @@ from vastskyd.manager.state.groups.combinations import (
     main_name,
     missing_followers_hint,
 )
-from vastskyd.manager.state.groups.luns import with_stored_names
+from vastskyd.manager.state.groups.luns import is_export, with_stored_names
 from vastskyd.manager.state.groups.members import followers_of, main_of, members_of
 from vastskyd.manager.state.identities import inherited_plans, owner_of
 from vastskyd.manager.state.new_ids import new_volume_id
@@ -60,6 +60,11 @@ def replace_volume(context: PlanningContext, request: ReplaceVolume) -> None:
         if records.volumes[follower.id].follows == new.repository:  # it had no counterpart
             records.put(as_follower(context, replace(follower, follows="", copy_of=""), heir))
             context.warn_always(_joining_note(follower, heir, missing))
+            if is_export(heir) and not follower.serial:
+                context.warn_always(
+                    f"initiators will take volume {follower.name} for a new disk; to prevent that,"
+                    " give it the --lun and --serial that the restore has printed"
+                )
 
 
 def _joining_note(follower: Volume, heir: Volume, missing: tuple[VolumeId, ...]) -> str:

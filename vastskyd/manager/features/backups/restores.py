@@ -13,6 +13,7 @@ from vastskyd.manager.features.backups.groups import (
     copied_member,
     group_tasks,
 )
+from vastskyd.manager.features.backups.luns import with_former_names
 from vastskyd.manager.features.backups.standby_groups import settle_followers
 from vastskyd.manager.features.backups.standbys import adopt_working_copy, search_again
 from vastskyd.manager.features.backups.state import start_task, update_of, usable_heads
@@ -293,6 +294,7 @@ def _release(context: PlanningContext, task: BackupTask, of_followers: str = "")
         )
     if origin is None:
         volume = msgspec.structs.replace(volume, copy_of=copied_member(context, volume.origin))
+        volume = with_former_names(context, volume, original) if original else volume
     volume = context.records.update(volume, restoring=False, origin=origin, follows=follows)
     context.records.delete(task)
     if origin is None:

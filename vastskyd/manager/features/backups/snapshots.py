@@ -11,6 +11,7 @@ import msgspec
 
 from vastskyd.manager.commands.snapshots import check_steps, ensure_pool
 from vastskyd.manager.derived.configuration.restores import stored_commands
+from vastskyd.manager.features.backups.luns import with_lun_names
 from vastskyd.manager.features.backups.state import put_plan, run_status, start_task, tasks_of
 from vastskyd.manager.rules.pools.thin_pools import (
     check_one_instant,
@@ -80,22 +81,23 @@ def _work(
 ) -> Work:
     assert volume.pool is not None  # noqa: S101 - it has the snapshot
     marked = msgspec.structs.replace(volume, exported=volume.has_initiator_data)
+    backed_up = BackedUpVolume(
+        id=volume.id,
+        name=volume.name,
+        size_bytes=volume.size_bytes,
+        sector_bytes=sector_bytes(context, volume),
+        copies=volume.copies,
+        layout=volume.layout.value,
+        thin=is_thin(volume),
+        labels=volume.labels,
+        commands=stored_commands(context, volume) if is_upgraded(context) else (),
+        **values_of(marked, BACKED_UP),
+    )
     return Work(
         operation=Operation.BACK_UP,
         target=target.name,
         access=target.access,
-        volume=BackedUpVolume(
-            id=volume.id,
-            name=volume.name,
-            size_bytes=volume.size_bytes,
-            sector_bytes=sector_bytes(context, volume),
-            copies=volume.copies,
-            layout=volume.layout.value,
-            thin=is_thin(volume),
-            labels=volume.labels,
-            commands=stored_commands(context, volume) if is_upgraded(context) else (),
-            **values_of(marked, BACKED_UP),
-        ),
+        volume=with_lun_names(context, backed_up, volume),
         identity=volume.identity,
         device=volume.pool.last,
         label=datetime.fromtimestamp(context.wall_s, UTC).strftime("%Y%m%d-%H%M%S"),
