@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import re
 from pathlib import Path
 
 import pytest
@@ -9,6 +10,7 @@ from msgspec.structs import replace
 
 from tests.sim import backups
 from tests.sim.cluster import SimCluster
+from tests.sim.fixtures.groups import until_hint
 from tests.sim.fixtures.moves import FIRST, SOURCE, STANDBY, ctl, must, three_hosts
 from tests.sim.fixtures.releases import run_previous
 from tests.sim.served import ADDRESS, kernel_of
@@ -144,6 +146,84 @@ async def test_names_outlast_the_ids(cluster: SimCluster, how: str) -> None:
     if how == "restore":
         former = await must(cluster, f"volume serve replaced-{serials[0]} --initiator {IQN}")
         assert before["target"] not in former
+
+
+@simulated(three_hosts)
+async def test_a_deleted_lun_is_restored_with_its_names(cluster: SimCluster) -> None:
+    await export(cluster, "--thin")
+    await backups.add_target(cluster)
+    for command in ("volume create x 8M --thin --follow v --lun 7", "backup create v"):
+        await must(cluster, command)
+    await until_offered(cluster, 0, 1, 7)
+    serials = offered(cluster)
+    for command in (
+        "volume detach v", "volume delete x --yes", "backup restore v r", "backup restore v copy",
+    ):  # fmt: skip
+        await must(cluster, command)
+    assert [each.name for each in cluster.state().volumes.values() if each.serial] == ["r-x"]
+    assert "for a new disk" in await must(cluster, "volume replace v copy --dry-run")
+    assert "for a new disk" not in await must(cluster, "volume replace v r")
+    await must(cluster, f"volume attach v {SOURCE}")
+    await until_offered(cluster, 0, 1, 7)
+    assert offered(cluster) == serials
+
+    for command in (
+        "volume set w --no-follow", "volume detach w", "volume delete w --yes",
+        "backup restore w w", "volume set w --follow v",
+    ):  # fmt: skip
+        await must(cluster, command)
+    await until_offered(cluster, 0, 1, 7)
+    assert offered(cluster) == serials
+
+
+def test_another_cluster_gets_the_names_only_from_the_printed_commands() -> None:
+    """The original may still exist, and have the same initiators."""
+    found = {}
+
+    async def original(cluster: SimCluster) -> None:
+        await export(cluster, "--thin")
+        await backups.add_target(cluster)
+        for command in ("volume set w --lun 7", "backup create v"):
+            await must(cluster, command)
+        await until_offered(cluster, 0, 7)
+        found.update(serials=offered(cluster), targets=cluster.world.backup_targets)
+
+    async def restored(cluster: SimCluster) -> None:
+        cluster.world.backup_targets.update(found["targets"])
+        for each in found["targets"][backups.URL].backups:  # all simulated clusters have one id
+            each.volume = replace(each.volume, cluster="d" * 16)
+        await backups.add_target(cluster)
+        output = await must(cluster, "backup restore v v")
+        assert not any(each.serial for each in cluster.state().volumes.values())
+        for command in output.split("\nvastskyctl ")[1:]:
+            await must(cluster, command)
+        await until_offered(cluster, 0, 7)
+        assert offered(cluster) == found["serials"]
+
+    simulate(original, three_hosts)
+    simulate(restored, lambda: three_hosts(2))
+
+
+@simulated(three_hosts)
+async def test_status_says_how_to_serve_the_other_luns(cluster: SimCluster) -> None:
+    await must(cluster, f"volume create w 8M --copies 1 --near {SOURCE}")
+    for command in (f"create v 8M {STANDBY} --attach {SOURCE}", "set w --follow v"):
+        await must(cluster, f"volume {command}")
+    await must(cluster, SERVE)
+    await until_offered(cluster, 0, 1)
+    serials = offered(cluster)
+    cluster.world.power_cut(SOURCE)
+    hint = await until_hint(cluster, f"volume v does not run on {FIRST}: volume w")
+    assert offered(cluster, FIRST) == {}
+    release, restore = re.findall(r"`vastskyctl (volume set [^`]*)`", hint)
+    await must(cluster, release)
+    await until_offered(cluster, 0, head=FIRST)
+    kernel_of(cluster, FIRST).initiators[cluster.state_of("v").id] = (IQN,)
+    cluster.power_on(SOURCE)
+    await asyncio.sleep(2 * POLL_S)
+    await must(cluster, restore)
+    await until_offered(cluster, 0, 1, head=FIRST)
+    assert offered(cluster, FIRST) == serials
 
 
 @simulated(three_hosts)

@@ -1,11 +1,13 @@
 """The followers of a share are its further exports: `old` is served with `docs`."""
 
 import asyncio
+import re
 
 import pytest
 
 from tests.sim import backups
 from tests.sim.cluster import TOGETHER, SimCluster
+from tests.sim.fixtures.groups import until_hint
 from tests.sim.fixtures.moves import FIRST, NETWORK, SOURCE, STANDBY, ctl, must, three_hosts
 from tests.sim.fixtures.recovery import RECORDED_S, lose, recover
 from tests.sim.fixtures.releases import run_previous
@@ -155,6 +157,26 @@ async def test_the_servers_start_only_with_all_exports(cluster: SimCluster) -> N
         each.clear()
     await until_served(cluster, docs.head)
     await until_state(cluster, "old", "serving")
+
+
+@pytest.mark.parametrize("fault", ["damaged", "unavailable"])
+@simulated(three_hosts)
+async def test_status_says_how_to_serve_the_other_exports(cluster: SimCluster, fault: str) -> None:
+    await must(cluster, DOCS)
+    await must(cluster, f"volume create old 32M --copies 1 --near {SOURCE} --follow docs")
+    await must(cluster, f"share adopt old --follow docs --nfs {NETWORK}")
+    head = FIRST if fault == "unavailable" else SOURCE
+    kernel_of(cluster, SOURCE).needs_fsck.add(cluster.state_of("old").id)
+    if fault == "damaged":
+        await must(cluster, "volume detach docs")
+        await ctl(cluster, f"volume attach docs {SOURCE} --no-wait")
+    else:
+        cluster.world.power_cut(SOURCE)
+    hint = await until_hint(cluster, f"volume docs does not run on {head}: volume old")
+    assert exported(cluster, head) is None
+    (command,) = re.findall(r"`vastskyctl (share [^`]*)`", hint)
+    await must(cluster, command)
+    await cluster.until("the others are served", 30, lambda: exported(cluster, head) == {})
 
 
 def test_an_export_that_cannot_grow_is_served(interruptions: list[str]) -> None:

@@ -9,9 +9,10 @@ from vastskyd.manager.rules.attachment.move_state import (
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.groups.combinations import leave_command
 from vastskyd.manager.state.groups.heads import awaited_follower, head_of
+from vastskyd.manager.state.groups.luns import is_export, number_of
 from vastskyd.manager.state.leg_status import is_attached, volume_status
 from vastskyd.manager.state.lost_legs import assembly_message, lost_legs_hint
-from vastskyd.manager.state.services import mount_problem
+from vastskyd.manager.state.services import is_service, mount_problem
 from vastskyd.model.cluster.records import Attachment, Volume
 from vastskyd.model.times import format_duration, has_passed
 
@@ -60,17 +61,29 @@ def _absence(context: PlanningContext, volume: Volume, on: Attachment) -> str:
 
 
 def follower_hint(context: PlanningContext, volume: Volume) -> str:
-    """Says how the volume's units can run without the follower that they wait for."""
+    """Says how the volume's services can run without the follower that they wait for."""
     if (late := late_follower(context, volume)) is None:
         return ""
     leave = f"if it is not needed, run {leave_command(late)}"
+    if is_export(volume):  # initiators may be waiting, and would find it under another number
+        command = f"vastskyctl volume set {late.name}"
+        leave = (
+            f"to serve the other LUNs, run `{command} --no-follow --force`, and later"
+            f" `{command} --follow {volume.name} --lun {number_of(late)}`"
+        )
     if kept_elsewhere(volume, late):
         pause = format_duration(REFUSAL_PAUSE_S)
         return f"close {late.name} on {head_of(late)}: its move is repeated every {pause}; {leave}"
     if late.serving and late.serving.export:
-        return f"its servers cannot start without {late.name}; {leave}"
-    has_units = volume.serving and volume.serving.units
-    return f"its units wait for {late.name}; {leave}" if has_units else ""
+        return (
+            f"its servers cannot start without {late.name}; {leave}. Its NFS clients then get"
+            " errors, and may have to mount it again"
+        )
+    if is_export(volume):
+        return f"its target cannot start without {late.name}; {leave}"
+    if volume.serving and volume.serving.units:
+        return f"its units wait for {late.name}; {leave}"
+    return f"its address waits for {late.name}; {leave}" if is_service(volume) else ""
 
 
 def follower_fault(context: PlanningContext, volume: Volume) -> str:
