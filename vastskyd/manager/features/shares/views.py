@@ -12,8 +12,9 @@ from vastskyd.manager.state.services import service_report
 from vastskyd.model.api.paging import page
 from vastskyd.model.api.requests import ListShares
 from vastskyd.model.api.views import NfsAccess, ShareDomain, ShareList, ShareUserView, ShareView
+from vastskyd.model.cluster.network import first_of_family
 from vastskyd.model.cluster.records import Volume, VolumeState
-from vastskyd.model.cluster.serving import Domain, ServiceState
+from vastskyd.model.cluster.serving import Domain, ServiceState, Serving, Share
 from vastskyd.model.join_file import account_of
 from vastskyd.model.state.service_report import ServiceReport
 
@@ -39,6 +40,14 @@ def _domain_view(domain: Domain) -> ShareDomain:
     )
 
 
+def _nfs_host(serving: Serving, share: Share) -> str:
+    """Returns the first address of an IP version that the share's clients have."""
+    networks = [each.network for each in share.nfs]
+    address = next((e for e in serving.addresses if first_of_family(networks, e)), serving.address)
+    ip = address.partition("/")[0]
+    return f"[{ip}]" if ":" in ip else ip
+
+
 def _view(context: PlanningContext, volume: Volume) -> ShareView:
     _, own, share = find_share(context, volume.id)
     main, serving, server = server_of(context, volume) or (volume, own, share)
@@ -54,7 +63,7 @@ def _view(context: PlanningContext, volume: Volume) -> ShareView:
     elif awaits_start(context, volume):
         message = "the cluster is stopped"
     domain = None if share.domain is None else _domain_view(share.domain)
-    host, path = f"[{serving.ip}]" if ":" in serving.ip else serving.ip, share.path or "/"
+    path = share.path or "/"
     return ShareView(
         id=volume.id,
         name=volume.name,
@@ -83,6 +92,6 @@ def _view(context: PlanningContext, volume: Volume) -> ShareView:
         units=own.units,
         follows="" if main is volume else main.name,
         followers=tuple(each.name for each, _ in exports_of(context.records, volume)),
-        nfs_source=f"{host}:{path}" if share.nfs else "",
+        nfs_source=f"{_nfs_host(serving, share)}:{path}" if share.nfs else "",
         smb_source=f"//{domain.host if domain else serving.ip}/{volume.name}" if share.smb else "",
     )
