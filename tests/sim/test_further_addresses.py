@@ -6,6 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from tests.sim.cluster import SimCluster
+from tests.sim.fixtures.groups import start_group
 from tests.sim.fixtures.moves import (
     FIRST,
     HEADS,
@@ -123,6 +124,13 @@ async def test_a_refused_list_changes_nothing(cluster: SimCluster) -> None:
 
 
 @simulated(in_three_networks)
+async def test_a_share_names_an_address_that_its_nfs_clients_can_use(cluster: SimCluster) -> None:
+    await start(cluster, "share")
+    assert "192.0.2.10:/v /mnt" in await must(cluster, f"share set v {options(IPV6, ADDRESS)}")
+    assert "[2001:db8::10]:/v" in await must(cluster, "share set v --nfs 2001:db8::/64")
+
+
+@simulated(in_three_networks)
 async def test_a_lost_carrier_moves_the_service_only_to_a_head_with_more_networks(
     cluster: SimCluster,
 ) -> None:
@@ -166,6 +174,24 @@ async def test_a_broken_unit_fails_over_while_one_network_is_down(cluster: SimCl
     kernel_of(cluster, SOURCE).without_carrier.clear()
     await asyncio.sleep(230)
     assert await heads_so_far(cluster) == [SOURCE, FIRST], "a link does not repair the unit"
+    reconnect(cluster)
+
+
+@pytest.mark.parametrize("dead", [NETWORK, OTHER_NETWORK])
+@simulated(in_three_networks)
+async def test_the_addresses_of_a_group_count_as_one_list(cluster: SimCluster, dead: str) -> None:
+    await start_group(cluster)
+    await must(cluster, f"volume serve wal --mount --address {APART} --host-network")
+    disconnect(cluster, dead, *HEADS)
+    await asyncio.sleep(10)
+    kernel_of(cluster, SOURCE).broken_units.add(UNIT)
+    steps_on(cluster, SOURCE, "v").running = False
+    await until_on(cluster, FIRST, 120)
+    await must(cluster, f"volume move v {SECOND}")
+    kernel_of(cluster, FIRST).without_carrier.clear()
+    await until_on(cluster, FIRST)
+    assert f"no link to the clients in {dead}" in (await ctl(cluster, "volume move v n1")).output
+    await until_on(cluster, FIRST)
     reconnect(cluster)
 
 

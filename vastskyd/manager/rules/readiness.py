@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.groups.heads import with_followers
+from vastskyd.manager.state.groups.heads import leader_of, with_followers
 from vastskyd.manager.state.node_status import NodeStatus
-from vastskyd.manager.state.services import mount_problem
+from vastskyd.manager.state.services import mount_problem, service_report
 from vastskyd.manager.state.support import TRANSPORT_HINTS, allow_hint, install_hint
 from vastskyd.model.cluster.keys import load_hint
 from vastskyd.model.cluster.network import data_port
@@ -67,11 +67,21 @@ def group_obstacles(context: PlanningContext, volume: Volume, head: NodeId) -> l
 
 
 def has_client_link(context: PlanningContext, volume: Volume, head: NodeId) -> bool | None:
-    """Returns whether the volume and its followers each have a floating address whose interface on
-    the head has a carrier. Returns None if that is unknown, or if they have no address."""
+    """Returns whether the volume or a follower has a floating address whose interface on the
+    head has a carrier. Returns None if that is unknown, or if they have no address."""
     links = (_has_link(context, each, head) for each in with_followers(context.records, volume))
     known = [each for each in links if each is not None]
-    return all(known) if known else None
+    return any(known) if known else None
+
+
+def lacks_only_own_link(context: PlanningContext, member: Volume, head: NodeId) -> bool:
+    """Returns whether a member's steps run without a link, while its group has other links. That is
+    the loss of one of several networks, although the head reports a failure."""
+    if member.serving is None or _has_link(context, member, head) is not False:
+        return False
+    report, main = service_report(context, member), leader_of(context.records, member) or member
+    runs = report is not None and report.ready and report.settings == member.serving.digest()
+    return runs and bool(has_client_link(context, main, head))
 
 
 def _has_link(context: PlanningContext, volume: Volume, head: NodeId) -> bool | None:
@@ -87,8 +97,12 @@ def unlinked_networks(context: PlanningContext, volume: Volume, head: NodeId) ->
     linked = readiness_of(context.node_status[head]).linked
     if linked is None:
         return []
+    return sorted(client_networks(context, volume).difference(linked))
+
+
+def client_networks(context: PlanningContext, volume: Volume) -> set[str]:
     served = (each.serving for each in with_followers(context.records, volume) if each.serving)
-    return sorted({network for each in served for network in each.networks}.difference(linked))
+    return {network for each in served for network in each.networks}
 
 
 def has_more_links(context: PlanningContext, volume: Volume, head: NodeId, than: NodeId) -> bool:

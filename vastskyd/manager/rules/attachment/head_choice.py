@@ -23,6 +23,7 @@ from vastskyd.manager.rules.attachment.move_state import (
     waits_for_legs,
 )
 from vastskyd.manager.rules.readiness import (
+    client_networks,
     group_obstacles,
     has_client_link,
     has_more_links,
@@ -98,7 +99,7 @@ def _best_standby(
         return lambda h: is_permitted(h) and len(unlinked_networks(context, volume, h)) <= count
 
     services = dependent_services(context, volume)
-    networks = len(volume.serving.networks) if volume.serving else 0
+    networks = len(client_networks(context, volume))
     by_links = map(lacks_at_most, range(networks if networks > 1 else 0))
     for suits in (suits_companions, is_ready, *by_links, is_permitted):
         heads = _options(context, volume, context.records.nodes, suits)

@@ -10,7 +10,7 @@ from vastskyd.manager.rules.attachment.move_state import (
     loses_network,
     move_of,
 )
-from vastskyd.manager.rules.readiness import has_client_link, unlinked_networks
+from vastskyd.manager.rules.readiness import has_client_link, lacks_only_own_link, unlinked_networks
 from vastskyd.manager.state.clones import source_error
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.groups.heads import head_of, led_followers
@@ -137,8 +137,10 @@ def _assembly_failure(context: PlanningContext, volume: Volume, on: Attachment) 
 
 def _service_failure(context: PlanningContext, volume: Volume, on: Attachment) -> Failure | None:
     head, report = context.node_status[on.head], service_report(context, volume)
-    is_cut_off = has_client_link(context, volume, on.head) is False
-    if is_cut_off or (loses_network(context, volume) and not (report and report.problem)):
+    is_excused = lacks_only_own_link(context, volume, on.head)
+    is_cut_off = has_client_link(context, volume, on.head) is False and not is_excused
+    is_working = is_excused or not (report and report.problem)
+    if is_cut_off or (loses_network(context, volume) and is_working):
         error = link_error(context, volume, on.head)
         is_lasting = _has_stalled(context, volume, "link") and not is_starting(context, volume)
         return Failure(error, Vacancy.UNUSABLE) if is_lasting else None
@@ -147,6 +149,8 @@ def _service_failure(context: PlanningContext, volume: Volume, on: Attachment) -
     awaits_index = _awaits_index(context, volume)
     is_lasting = _has_stalled(context, volume, (bool(problem), awaits_index)) and not awaits_index
     if report is None or not problem or report.starting:
+        return None
+    if is_excused and report.failing_s is None:
         return None
     if report.failing_s is not None:
         is_repeated = report.failing_s >= (FAILING_S if on.is_in_transit else RELAPSE_S)

@@ -3,7 +3,12 @@
 from enum import Enum, auto
 from typing import NamedTuple
 
-from vastskyd.manager.rules.readiness import group_obstacles, has_client_link, has_more_links
+from vastskyd.manager.rules.readiness import (
+    group_obstacles,
+    has_client_link,
+    has_more_links,
+    lacks_only_own_link,
+)
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.groups.heads import awaited_follower, led_followers
 from vastskyd.manager.state.leg_status import is_attached
@@ -113,7 +118,11 @@ def _runs(context: PlanningContext, volume: Volume) -> bool:
     if on is None or volume.serving is None or not is_attached(volume):
         return is_attached(volume)
     report = service_report(context, volume)
-    if report is None or report.starting or has_client_link(context, volume, on.head) is False:
+    if report is None or report.starting:
+        return False
+    if lacks_only_own_link(context, volume, on.head):
+        return True
+    if has_client_link(context, volume, on.head) is False:
         return False
     expected = ServiceState.FAILED if report.idle and report.ready else ServiceState.SERVING
     return service_state(context, volume) in (expected, ServiceState.PAUSED)
