@@ -26,8 +26,9 @@ QUESTIONS = {
     "how much RAM does a node need": "guide/planning.html#hardware-requirements",
     "which ports must the firewall allow": "guide/planning.html#firewalls",
     "resize a volume": "guide/volumes.html#growing-a-volume",
-    "the disks are full": "guide/layouts.html#compacting-on-full-disks",
-    "out of space": "guide/layouts.html#thin-provisioning",
+    "the disks are full": "guide/layouts.html#when-a-pool-or-the-disks-are-full",
+    "pool is full": "guide/layouts.html#when-a-pool-or-the-disks-are-full",
+    "out of space": "guide/layouts.html#when-a-pool-or-the-disks-are-full",
     "how do I take a snapshot": "guide/snapshots.html#creating-a-snapshot",
     "how do I recover after a power outage of the whole cluster": (
         "guide/troubleshooting.html#after-a-power-outage"

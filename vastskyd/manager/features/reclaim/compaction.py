@@ -225,7 +225,7 @@ def suggestions(context: PlanningContext) -> Iterator[str]:
             f"`vastskyctl volume compact NAME` {gain}"
             if fitting
             else f"compaction {gain}, but the disks lack the space for its copy; enrol disks, or"
-            ' see "Compacting on full disks" in the manual'
+            ' see "When a pool or the disks are full" in the manual'
         )
 
 
