@@ -177,6 +177,7 @@ def main() -> int:
     if options.scale:
         scale.run(options.volumes, options.nodes)
         lists.run()
+        lists.run_services(options.volumes, options.nodes)
     elif options.data:
         bench = data_path.Bench(options.deb, options.rounds, options.encryption, options.extra)
         bench.run(options.disks)

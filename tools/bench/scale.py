@@ -5,6 +5,7 @@ import asyncio
 import time
 from collections.abc import Awaitable, Callable, Iterator, MutableMapping
 from contextlib import contextmanager
+from ipaddress import IPv4Network
 from itertools import count
 from multiprocessing import get_context
 from pathlib import Path
@@ -53,6 +54,7 @@ from vastskyd.model.state.reported_state import (
     VolumeCondition,
     VolumeStatus,
 )
+from vastskyd.model.state.service_report import ServiceReport
 from vastskyd.model.units import GIB, MIB
 from vastskyd.peers.framing import FrameDecoder, Request, decode_message
 from vastskyd.peers.limits import WireLimits
@@ -64,6 +66,10 @@ DISKS = 10
 COPIES = 3
 LENGTH_BYTES = 64 * MIB
 EXTENT_BYTES = LENGTH_BYTES + 8 * MIB
+NETWORK = IPv4Network("172.16.0.0/12")
+"""That of the floating addresses."""
+SPARE_UNIT = "spare.service"
+"""Every head allows it, besides the units of the volumes that name the head."""
 NOW_S = 1_800_000_000.0
 _ROUNDS_MOST = 50
 
@@ -253,10 +259,15 @@ def report_of(desired: NodeDesiredState, known: ClusterState, sequence: int) -> 
         for spec in desired.storage.extents
     )  # fmt: skip
     volumes = tuple(volume_status(spec) for spec in desired.head.volumes if spec.attached)
+    node = known.disks[disks[0].id].node if disks else None
+    served = (each for each in map(known.volumes.get, known.indexes.served) if each)
+    own = (each.serving.units for each in served if each.serving and node in each.standby)
+    units = tuple(sorted({SPARE_UNIT}.union(*own)))
+    head = HeadReportedState(volumes=volumes, allowed_units=units, networks=(str(NETWORK),))
     return NodeReportedState(
         boot_id="b", life="l", sequence=sequence, revision=desired.revision,
         storage=StorageReportedState(disks=disks, extents=extents),
-        head=HeadReportedState(volumes=volumes), version="0.7.0",
+        head=head, version="0.7.0",
     )  # fmt: skip
 
 
@@ -293,9 +304,13 @@ def volume_status(spec: VolumeSpec) -> VolumeStatus:
         step=0, condition=PoolCondition.WRITABLE, size_bytes=GIB, used_bytes=MIB,
         map_size_bytes=GIB, map_used_bytes=MIB,
     )  # fmt: skip
-    return VolumeStatus(
-        id=spec.id, epoch=spec.epoch, condition=VolumeCondition.ACTIVE, segments=segments, pool=pool
+    service = spec.serving and ServiceReport(
+        mounted=spec.serving.mount is not None, ready=True, settings=spec.serving.digest()
     )
+    return VolumeStatus(
+        id=spec.id, epoch=spec.epoch, condition=VolumeCondition.ACTIVE, segments=segments,
+        pool=pool, service=service,
+    )  # fmt: skip
 
 
 class MeasuredLoop(asyncio.SelectorEventLoop):
