@@ -2,12 +2,14 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
 
 from tests.instructions import Instructions
+from tests.sim.disaster.terminal import vastskyctl
+from tools.bench.lists import served_cluster
 from tools.bench.scale import COPIES, DISKS, LENGTH_BYTES, Bench, fill, report_of, with_news
 from vastskyd.manager.derived import protection
 from vastskyd.manager.rules.legs import balance
@@ -83,6 +85,21 @@ def test_a_large_cluster_is_little_more_work_than_a_small_one(
     small, large = asyncio.run(measured(SMALL)), asyncio.run(measured(SMALL * FACTOR))
     each = (large - small) / (SMALL * (FACTOR - 1) * DISKS)
     assert each <= each_most, f"{each:.0f} steps for each, {large} and not {small}"
+
+
+def test_moving_services_home_does_not_examine_those_at_home(tmp_path: Path) -> None:
+    async def measured(volumes: int) -> int:
+        with closing(SqliteStore(tmp_path / f"{volumes}.db")) as store:
+            bench = await served_cluster(store, volumes, nodes=5, away_every=volumes)
+            with Instructions() as executed:
+                result = await vastskyctl(bench.ask, "volume move --home --dry-run")
+        assert result.output.count("would move") == 1
+        assert "would move volume v1 from n1 to n2" in result.output
+        return executed.count
+
+    asyncio.run(measured(2))  # imports and caches
+    small, large = asyncio.run(measured(10)), asyncio.run(measured(60))
+    assert (large - small) / 50 < 300  # a volume's view takes thousands
 
 
 @pytest.mark.long

@@ -10,7 +10,7 @@ from vastskyd.manager.derived.placement_views import local_copy_note
 from vastskyd.manager.derived.uses import user_views
 from vastskyd.manager.derived.volume_errors import assess, faulty_volumes
 from vastskyd.manager.rules.attachment.failback import failback_note
-from vastskyd.manager.rules.attachment.homes import home_of, return_obstacle
+from vastskyd.manager.rules.attachment.homes import away_volumes, home_of, return_obstacle
 from vastskyd.manager.rules.legs.copy_changes import change_note
 from vastskyd.manager.state.absences import awaits_start
 from vastskyd.manager.state.caches import (
@@ -134,6 +134,7 @@ def _filter(context: PlanningContext, request: ListVolumes) -> _IsWanted:
         if request.with_backups
         else None
     )
+    away = {volume.id for volume, _ in away_volumes(context)} if request.away else None
     by_attachment = request.attached or request.detached or request.head
     attached = _attached(context, request.head) if by_attachment else set[VolumeId]()
 
@@ -142,6 +143,7 @@ def _filter(context: PlanningContext, request: ListVolumes) -> _IsWanted:
             part in name.casefold()
             and (backed_up is None or volume in backed_up)
             and (not request.served or volume in context.records.indexes.served)
+            and (away is None or volume in away)
             and (unwell is None or volume in unwell)
             and (not by_attachment or (volume in attached) != request.detached)
             and (not tagged or all(volume in each for each in tagged))

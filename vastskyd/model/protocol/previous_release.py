@@ -21,7 +21,7 @@ NEW: Final[frozenset[str]] = frozenset({"AdoptStore.force", "NoteFenced.with_dev
     "ServeVolume.further_addresses", "ServeMount.further_addresses", "NewShare.further_addresses",
     "CreateShare.further_addresses", "ShareVolume.further_addresses", "SetShare.further_addresses",
     "NewShare.follow", "CreateShare.follow", "ShareVolume.follow", "SetShare.units",
-    "ShowConfiguration", "AddStoreSet.set_id",
+    "ListVolumes.away", "ShowConfiguration", "AddStoreSet.set_id",
 }  # fmt: skip
 """The requests ("Type"), fields ("Type.field") and enum members ("Type.value") that it lacks, at
 any depth of a request. They are refused until all hosts are upgraded: manager/state/upgrade.py."""

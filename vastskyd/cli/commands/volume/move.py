@@ -65,15 +65,13 @@ def move(names: tuple[str, ...], home: bool, options: RequestOptions) -> None:
 
 def _away(client: Client, names: tuple[str, ...]) -> list[views.VolumeView]:
     """Returns the main volumes of those services that are away. No names stand for all."""
-    if names:
-        found = [ask_volume(client, name) for name in names]
-    else:
-        request = requests.ListVolumes(served=True, attached=True, brief=True)
-        found = [*client.ask(request, views.VolumeList).volumes]
+    if not names:
+        return [*client.ask(requests.ListVolumes(away=True, brief=True), views.VolumeList).volumes]
+    found = [ask_volume(client, name) for name in names]
     mains = {each.name: each for each in found if not each.follows}
     for name in sorted({each.follows for each in found if each.follows} - mains.keys()):
         mains[name] = ask_volume(client, name)
-    if names and (homeless := next((each for each in mains.values() if not each.home), None)):
+    if homeless := next((each for each in mains.values() if not each.home), None):
         name, lack = homeless.name, "served" if homeless.head else "attached"
         move = f"`vastskyctl volume move {name} HEAD`"
         attach = f"`vastskyctl volume attach {name} HEAD`"
@@ -88,12 +86,13 @@ def _move_home(client: Client, away: list[views.VolumeView], options: RequestOpt
     changes = options.apply_each(
         {each.name: requests.MoveVolume(volume=each.name, head=NodeId(each.home)) for each in away}
     )
-    homes, batch = {each.name: each.home for each in away}, Batch(tuple(changes))
+    listed, batch = {each.name: each for each in away}, Batch(tuple(changes))
     jobs: list[Job] = []
 
     def return_home(name: str) -> None:
-        view = ask_volume(client, name)  # the earlier moves may have taken minutes
-        if view.home != homes[name]:
+        # The earlier moves may have taken minutes.
+        view = listed[name] if options.dry_run else ask_volume(client, name)
+        if view.home != listed[name].home:
             return
         if view.home_obstacle:
             raise ConflictError(

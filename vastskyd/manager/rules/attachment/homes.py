@@ -49,6 +49,13 @@ def home_of(context: PlanningContext, volume: Volume) -> NodeId | None:
     return home.head if home else on.head
 
 
+def away_volumes(context: PlanningContext) -> Iterator[tuple[Volume, NodeId]]:
+    """Yields the main volume of each service that is not on its home, and that home."""
+    for volume in map(context.records.volumes.__getitem__, context.records.indexes.away):
+        if (home := home_of(context, volume)) and home != head_of(volume):
+            yield volume, home
+
+
 def history_after_move(
     context: PlanningContext, volume: Volume, old: Attachment, head: NodeId
 ) -> MoveHistory:
@@ -119,10 +126,9 @@ def return_obstacle(context: PlanningContext, volume: Volume) -> str:
 def home_notes(context: PlanningContext) -> Iterator[str]:
     """Names the services that are away from a home that is online."""
     names = []
-    for volume in map(context.records.volumes.__getitem__, context.records.indexes.away):
-        home = home_of(context, volume)
-        node = context.records.nodes.get(home) if home else None
-        if node is None or node.id == head_of(volume) or node.maintenance or move_of(volume):
+    for volume, home in away_volumes(context):
+        node = context.records.nodes.get(home)
+        if node is None or node.maintenance or move_of(volume):
             continue
         if context.node_status[node.id].online:
             names.append(volume.name)

@@ -50,6 +50,8 @@ class ListVolumes(Paged):
     served: bool = False
     """List only volumes that are served: as a mount, a share, an iSCSI export or a part of an
     object store."""
+    away: bool = False
+    """List only the main volumes of services that are away from their home."""
 
 
 class ListVolumeNames(Paged):
