@@ -28,7 +28,8 @@ bind_units() {
             bind_unit "$unit" ''
         else
             bind_unit "$unit" "$previous"
-            previous=$unit
+            # All of them: systemctl queues one job at a time, and an earlier unit may want this one.
+            previous+=${previous:+ }$unit
         fi
     done
     keep_units_loaded
@@ -37,7 +38,7 @@ bind_units() {
 
 is_trigger() { [[ $1 == *.timer || $1 == *.path ]]; }
 
-# bind_unit UNIT PREVIOUS-UNIT [job]
+# bind_unit UNIT PREVIOUS-UNITS [job]
 bind_unit() {
     local path=/run/systemd/system/$1.d/$DROP_IN text
     text=$(drop_in "$@")
@@ -85,7 +86,7 @@ stop_unbound() {
     esac
 }
 
-# drop_in UNIT PREVIOUS-UNIT [job]. vastskyd adds the address before it starts the unit. `Before=` lets a
+# drop_in UNIT PREVIOUS-UNITS [job]. vastskyd adds the address before it starts the unit. `Before=` lets a
 # fenced head remove the address without waiting for the unit. With a job, it would make each restart
 # of the service wait until the job has finished.
 #
