@@ -65,7 +65,8 @@ AREAS = {
         " vastsky-guard vastsky-withdraw derived/guards.py"
         " needs.py readiness.py checklists.py standby_checks.py standby_heads.py",
         "/test_share_ /test_shares_ /test_serve_ /test_standby_heads_ /test_recipe_compose_"
-        " /test_recipe_postgresql_ /test_stock_services_ /test_groups_lab /test_absent_volumes_",
+        " /test_recipe_nfs_ /test_recipe_postgresql_ /test_stock_services_ /test_groups_lab"
+        " /test_absent_volumes_",
     ),
     "groups": Area("groups/ followers.py", "/test_groups_lab /test_recipe_libvirt_"),
     "shared": Area(
