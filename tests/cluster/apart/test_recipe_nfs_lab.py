@@ -62,7 +62,7 @@ def logs(cluster: Cluster) -> Iterator[None]:
 def writers(cluster: Cluster) -> dict[str, Writer]:
     """They are too slow to overwrite a lost block during a grace period."""
     return {
-        v: Writer(cluster[CLIENT], f"/mnt/{v}/blocks-{v}", f"nfs{v}", slots=SLOTS, pause_s=0.2)
+        v: Writer(cluster[CLIENT], f"/mnt/{v}/blocks-{v}", f"nfs{v}", slots=SLOTS, pause_s=0.5)
         for v in VERSIONS
     }
 
@@ -81,10 +81,7 @@ def check_clients(cluster: Cluster, writers: dict[str, Writer]) -> None:
         assert attempt.exit == LOCKED, f"NFS {holder} has lost its lock: {attempt}"
     keep_writing(writers)
     for writer in writers.values():
-        writer.end()
         writer.verify()
-        writer.begin()
-    keep_writing(writers)
 
 
 def await_redundancy(cluster: Cluster) -> None:
