@@ -50,6 +50,7 @@ ALONE = (
     "pair",
     "readme-clients",
     "recipe-compose",
+    "recipe-nfs",
     "recipe-postgresql",
     "serve-luns",
     "silent-heads",

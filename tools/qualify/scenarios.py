@@ -72,6 +72,7 @@ PROCEDURES = [
     "apart/test_readme_shutdowns_lab.py",
     "apart/test_recipe_compose_lab.py",
     "apart/test_recipe_libvirt_lab.py",
+    "apart/test_recipe_nfs_lab.py",
     "apart/test_recipe_postgresql_lab.py",
     "apart/test_serve_owners_lab.py::test_a_service_with_other_ids_moves_and_fails_over",
     "apart/test_stock_services_lab.py[docker]",
