@@ -179,3 +179,20 @@ async def test_a_unit_that_an_earlier_one_wants_waits_for_that(site):
         site.n1.wait_for(f"[ $(systemctl show --value --property SubState {first}) = start ]")
         assert site.n1.shown(third) == "inactive"
     site.n1.wait_for(f"systemctl is-active {third}")
+
+
+@story(allowed_units=("paths.service", "db.service", "last.service"))
+async def test_the_order_in_a_unit_file_overrides_that_of_the_list(site):
+    first, second, third = units = "paths.service", "db.service", "last.service"
+    service = "[Service]\nExecStart=sleep infinity"
+    site.install(first, f"[Unit]\nRequires={third}\nAfter={third}\n{service}")
+    site.install(second, service)
+    site.install(third, service)
+
+    def predecessors(unit: str) -> set[str]:
+        return set(site.n1.shown(unit, "After").split()).intersection(units)
+
+    await site.serve(f"--unit {first} --unit {second} --unit {third}")
+    assert list(map(predecessors, units)) == [{third}, {first, third}, set()]
+    await site.run(f"volume serve db --mount --unit {second} --unit {first} --unit {third}")
+    assert list(map(predecessors, units)) == [{second, third}, set(), {second}]
