@@ -1,5 +1,6 @@
 """When a poll runs the step that records a renumbered group."""
 
+import asyncio
 from unittest.mock import AsyncMock
 
 import pytest
@@ -58,7 +59,18 @@ async def test_the_step_runs_once_for_each_gid_of_the_owner_and_each_mount(head,
     assert await head.steps_in_three_polls() == ["record_group"]
 
 
-async def test_a_failed_step_is_repeated(head):
+async def test_a_failed_step_is_repeated_after_ever_longer_pauses(head, monkeypatch):
     await head.serve_with(1)
-    head.run.side_effect = [DeviceError("the directory server does not answer"), None]
-    assert await head.steps_in_three_polls() == ["record_group"] * 2
+    head.run.side_effect = [DeviceError("the directory server does not answer")] * 7 + [None]
+    loop, passed_s = asyncio.get_running_loop(), 0
+    real = loop.time
+    monkeypatch.setattr(loop, "time", lambda: real() + passed_s)
+    assert await head.steps_in_three_polls() == ["record_group"]
+    assert head.run.call_args.args[0][0] == "timeout"
+    for pause_s in (10, 20, 40, 80, 160, 300, 300):
+        passed_s += pause_s * 0.6
+        assert await head.steps_in_three_polls() == []
+        passed_s += pause_s * 0.4
+        assert await head.steps_in_three_polls() == ["record_group"]
+    passed_s += 1000
+    assert await head.steps_in_three_polls() == []
