@@ -17,6 +17,7 @@ from vastskyd.manager.leadership.pair.fence_devices import QUERY_MAX_S
 from vastskyd.manager.restart_monitor import RESTART_S
 from vastskyd.manager.state.cluster_state import EVENTS_MAX, JOBS_MAX
 from vastskyd.manager.state.groups.combinations import FOLLOWERS_MAX
+from vastskyd.manager.state.pools import VERSIONS_MAX
 from vastskyd.manager.state.space import new_segments
 from vastskyd.manager.state.space.capacity import GUEST_DISK_MIN_BYTES, VOLUME_MIN_BYTES
 from vastskyd.manager.state.space.placement import POOL_SEGMENTS_MAX, SEGMENTS_MAX
@@ -106,6 +107,7 @@ EXPECTED = {
     "clones in progress per volume": str(CLONES_MAX),
     "data networks": str(ADDRESSES_MAX),
     "SMB users per share": str(USERS_MAX),
+    "Previous Versions of an SMB share": str(VERSIONS_MAX),
     "NFS networks per share": str(NETWORKS_MAX),
     "object stores": str(store_creation.STORES_MAX),
     "sets per object store": str(SETS_MAX),
