@@ -275,6 +275,9 @@ async def test_volume_that_the_other_side_has_converted_to_parity_is_kept(cluste
     cluster.world.heal()
     await second_volume(cluster)
     assert await read(cluster, "n3") == {2}
+    problems = (await cluster.status()).worst_problems
+    (split,) = (each for each in problems if each.kind == "split-brain")
+    assert f"`vastskyctl volume scrub {split.about}`" in split.hint
 
 
 @simulated(three_hosts)

@@ -36,6 +36,15 @@ def check_one_history(records: ClusterState, volume: Volume) -> None:
 
 
 def split_brain_hint(records: ClusterState, other: Volume) -> str:
+    choice = _choice_hint(records, other)
+    if not other.journals:
+        return choice
+    # A second volume starts with empty journals, so its parity may not match its data.
+    scrub = f"`vastskyctl volume scrub {other.name}`"
+    return f"first attach {other.name}, and check its parity with {scrub}; {choice}"
+
+
+def _choice_hint(records: ClusterState, other: Volume) -> str:
     if any(other.split_from in each for each in records.indexes.store_parts.values()):
         return (
             "its object store deletes no files until you choose one side for all its volumes;"
