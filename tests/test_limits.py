@@ -139,6 +139,8 @@ ABOUT = {
     "extents per storage host",
     "attached segments per head",
     "shares per head",
+    "named streams of a file on an SMB share",
+    "grace period of an NFS share",
     "clients of all shares and namespaced services of a head",
 }
 
