@@ -200,6 +200,15 @@ async def test_status_names_a_returned_leg_before_it_advises_an_overwrite(
     await cluster.until("it is in sync", 200, cluster.redundant)
     disk = disk_name(returning.disk)
     advice, _, _ = "".join((await cluster.status()).problems).partition("as a last resort")
-    assert f"`vastskyctl volume salvage v --from {disk}`" in advice
+    assert f"an older version: try `vastskyctl volume salvage v --from {disk}`;" in advice
+    cluster.world.power_cut(source.disk.node)
+    await cluster.checker.write("h1", "v", 0)
+    await cluster.until("it leaves", 60, lambda: cluster.state().extents[source.extent.id].left_s)
+    cluster.power_on(source.disk.node)
+    await cluster.until("both are in sync", 200, cluster.redundant)
+    await is_lost(cluster)
+    advice = "".join((await cluster.status()).problems)
+    assert f"--from {disk}`" in advice
+    assert f"--from {disk_name(source.disk)}`" in advice
     await cluster.do(requests.SalvageVolume(volume="v", source=disk))
     assert not await unreadable(cluster)

@@ -161,23 +161,27 @@ def lost_hint(context: PlanningContext, volume: Volume, last_resort: str = "") -
     if disks := sorted(map(disk_name, last_copy_disks(context, volume))):
         command = salvage_command(volume.name)
         steps.append(f"{command} copies them from the kept leg on {join_names(disks)}")
-    elif disk := _returned_disk(context, volume):
-        command = f"`vastskyctl volume salvage {volume.name} --from {disk}`"
-        steps.append(f"a leg that has been resynchronized may still have them: try {command}")
+    elif disks := _returned_disks(context, volume):
+        first, *others = disks
+        steps.append(
+            "a leg that has been resynchronized may still have them, or an older version: try"
+            f" `vastskyctl volume salvage {volume.name} --from {first}`"
+            + "".join(f" or `--from {each}`" for each in others)
+        )
     if not last_resort and all(each.snapshot for each in volume.lost_ranges):
         last_resort = "delete the snapshots that have lost them"
     return "; ".join((*steps, f"as a last resort, {last_resort or 'overwrite them from a backup'}"))
 
 
-def _returned_disk(context: PlanningContext, volume: Volume) -> str:
-    """Returns the disk of the leg that fell behind last, among those in sync beside lost blocks.
-    A resync leaves its copy of a block that the source cannot read, but md logs it on both."""
+def _returned_disks(context: PlanningContext, volume: Volume) -> list[str]:
+    """Returns the disks of the legs that have ever fallen behind, among those in sync beside lost
+    blocks. A resync leaves its copy of a block that the source cannot read, but md logs it on both,
+    so the records do not show which leg was the source."""
     damaged = (s for s in volume.segments if has_lost_data(context, volume, s.index))
     legs = (leg for s in damaged if not s.parity and len(s.in_sync()) > 1 for leg in s.in_sync())
     returned = (each for each in map(context.records.extents.get, legs) if each and each.left_s)
-    last = max(returned, key=lambda each: each.left_s, default=None)
-    disk = last and context.records.disks.get(last.disk)
-    return disk_name(disk) if disk else ""
+    disks = (context.records.disks.get(each.disk) for each in returned)
+    return sorted({disk_name(each) for each in disks if each})
 
 
 def lost_advice(context: PlanningContext, volume: Volume) -> str:
