@@ -4,13 +4,16 @@ import asyncio
 import json
 
 import pytest
+from msgspec.structs import replace
 
 from tests.sim.cluster import SimCluster
+from tests.sim.disaster.terminal import vastskyctl
 from tests.sim.fixtures.moves import must
 from tests.sim.fixtures.volumes import at_the_end, writing
 from tests.sim.shapes import simulated
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
+from vastskyd.model.errors import UnreachableError
 from vastskyd.model.ids import NodeId
 
 HEAD = "h1"
@@ -61,3 +64,28 @@ async def test_swapped_names_are_on_the_devices_when_the_commands_end(
     assert head.has_volume("old")
     assert json.loads(await must(cluster, "volume rename new v --json"))["device"].endswith("/v")
     assert not head.has_volume("new")
+
+
+@simulated(lambda: SimCluster(7))
+async def test_a_rename_warns_if_it_cannot_learn_the_name_of_the_device(
+    cluster: SimCluster,
+) -> None:
+    async def failing(request):
+        answer = await cluster.ask(request)
+        if isinstance(request, requests.ListVolumes) and request.volume == "w":
+            raise UnreachableError("the manager does not answer")
+        return answer
+
+    async def unreported(request):
+        answer = await cluster.ask(request)
+        if isinstance(request, requests.ListVolumes) and request.volume == "x":
+            view = replace(answer.volumes[0], health="unknown", device="/dev/vastsky/x")
+            return replace(answer, volumes=(view,))
+        return answer
+
+    await cluster.create()
+    await cluster.attach("v", "h2")
+    for ask, names in ((failing, "v w"), (unreported, "w x")):
+        result = await vastskyctl(ask, f"volume rename {names}")
+        assert result.code == 0
+        assert "its device may still have the former name" in result.output

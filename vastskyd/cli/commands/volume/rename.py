@@ -60,18 +60,29 @@ def rename(name: str, new: str, options: RequestOptions) -> None:
 def _wait_for_head(client: Client, name: str) -> VolumeView:
     """Returns the volume once its former name is free for another device."""
     for _ in range(round(_DEVICE_S / _PAUSE_S)):
-        view = ask_volume(client, name)
+        try:
+            view = ask_volume(client, name)
+        except VastskyError:
+            _warn_of_former_name(name)
+            raise
+        if view.device and view.health == "unknown":  # without a report, the view has the new name
+            break
         if view.device in ("", volume_device(view.name)):
             return view
-        if view.health == "unknown":
-            break
         time.sleep(_PAUSE_S)
+    _warn_of_former_name(name, view)
+    return view
+
+
+def _warn_of_former_name(name: str, view: VolumeView | None = None) -> None:
+    state, end = "may still have the former name", "the new one, and a known health"
+    if view and view.device != volume_device(view.name):
+        state, end = f"on {view.head} is still {view.device}", "the new one"
     warn(
-        f"its device on {view.head} is still {view.device}; do not reuse that name until"
-        f" `vastskyctl volume show {name}` shows the new one",
+        f"its device {state}; do not reuse that name until `vastskyctl volume show {name}` shows"
+        f" {end}",
         important=True,
     )
-    return view
 
 
 def _schedule_owners(client: Client, view: VolumeView) -> list[str]:
