@@ -196,6 +196,19 @@ async def test_the_addresses_of_a_group_count_as_one_list(cluster: SimCluster, d
 
 
 @simulated(in_three_networks)
+async def test_a_broken_follower_fails_over_while_its_network_is_down(cluster: SimCluster) -> None:
+    await start_group(cluster)
+    await must(cluster, f"volume serve wal --mount --address {APART} --host-network")
+    disconnect(cluster, OTHER_NETWORK, *HEADS)
+    await asyncio.sleep(10)
+    kernel_of(cluster, SOURCE).unservable.add(cluster.state_of("wal").id)
+    steps_on(cluster, SOURCE, "wal").running = False
+    await until_on(cluster, FIRST, 120)
+    kernel_of(cluster, SOURCE).unservable.clear()
+    reconnect(cluster)
+
+
+@simulated(in_three_networks)
 async def test_a_planned_move_is_undone_only_if_it_loses_a_network(cluster: SimCluster) -> None:
     await start_with_a_dead_switch(cluster)
     await must(cluster, f"volume move v {FIRST}")

@@ -74,6 +74,12 @@ def has_client_link(context: PlanningContext, volume: Volume, head: NodeId) -> b
     return any(known) if known else None
 
 
+def lacks_all_links(context: PlanningContext, member: Volume, head: NodeId) -> bool:
+    """Returns whether a member has an address, and no address of its group has a link."""
+    main = leader_of(context.records, member) or member
+    return all(has_client_link(context, each, head) is False for each in (member, main))
+
+
 def lacks_only_own_link(context: PlanningContext, member: Volume, head: NodeId) -> bool:
     """Returns whether a member's steps run without a link, while its group has other links. That is
     the loss of one of several networks, although the head reports a failure."""

@@ -10,7 +10,7 @@ from vastskyd.manager.rules.attachment.move_state import (
     loses_network,
     move_of,
 )
-from vastskyd.manager.rules.readiness import has_client_link, lacks_only_own_link, unlinked_networks
+from vastskyd.manager.rules.readiness import lacks_all_links, lacks_only_own_link, unlinked_networks
 from vastskyd.manager.state.clones import source_error
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.groups.heads import head_of, led_followers
@@ -138,7 +138,7 @@ def _assembly_failure(context: PlanningContext, volume: Volume, on: Attachment) 
 def _service_failure(context: PlanningContext, volume: Volume, on: Attachment) -> Failure | None:
     head, report = context.node_status[on.head], service_report(context, volume)
     is_excused = lacks_only_own_link(context, volume, on.head)
-    is_cut_off = has_client_link(context, volume, on.head) is False and not is_excused
+    is_cut_off = lacks_all_links(context, volume, on.head)
     is_working = is_excused or not (report and report.problem)
     if is_cut_off or (loses_network(context, volume) and is_working):
         error = link_error(context, volume, on.head)

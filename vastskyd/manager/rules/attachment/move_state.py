@@ -5,8 +5,8 @@ from typing import NamedTuple
 
 from vastskyd.manager.rules.readiness import (
     group_obstacles,
-    has_client_link,
     has_more_links,
+    lacks_all_links,
     lacks_only_own_link,
 )
 from vastskyd.manager.state.context import PlanningContext
@@ -122,7 +122,7 @@ def _runs(context: PlanningContext, volume: Volume) -> bool:
         return False
     if lacks_only_own_link(context, volume, on.head):
         return True
-    if has_client_link(context, volume, on.head) is False:
+    if lacks_all_links(context, volume, on.head):
         return False
     expected = ServiceState.FAILED if report.idle and report.ready else ServiceState.SERVING
     return service_state(context, volume) in (expected, ServiceState.PAUSED)
