@@ -6,6 +6,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from tests.services.serving_fixtures import SERVICE, Host
 from vastskyd.kernel import subprocesses
 from vastskyd.services.units.systemd import Systemd
 from vastskyd.simulator.loop import run
@@ -56,3 +57,15 @@ def test_a_unit_that_takes_longer_gets_a_restart_job(commands, state) -> None:
     assert waited_s(itertools.repeat(state)) == pytest.approx(15, abs=0.1)
     [call] = commands.call_args_list
     assert call.args[0] == ("systemctl", "restart", "--no-block", "--", "db.service")
+
+
+def test_the_address_is_repaired_before_a_restart(tmp_path) -> None:
+    class Head(Host):
+        async def await_restarts(self, units) -> None:
+            self.log += ["restart"] if units else []
+
+    head = Head(tmp_path)
+    head.do("serve", SERVICE)
+    head.running.remove("address")
+    head.do("serve", SERVICE)
+    assert "start address" in head.log[: head.log.index("restart")]

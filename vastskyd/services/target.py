@@ -352,13 +352,13 @@ class ServedVolumes:
         )
         grows_first = is_urgent or bool(volume.serving.units)
         late_failures = await self._complete_mount(old, volume) if grows_first else []
+        if plan.adds_address_first(volume):  # also before a restart, which may have to bind to it
+            await self._add_address(volume)
         await self.systemd.await_restarts(volume.serving.managed_units if old else ())
         if old is not None or volume.serving.units:
             self._polled.forget(plan.units(volume))
         elif volume.serving.address and "index" in objects.steps(volume.objects):
             await self._start_before_index(volume)
-        if plan.adds_address_first(volume):
-            await self._add_address(volume)
         failures += await self._start_servers(volume)
         if not plan.adds_address_first(volume):
             await self._start_address(volume)
