@@ -304,6 +304,22 @@ async def test_a_rebuild_leaves_no_name_to_two_volumes(cluster: SimCluster) -> N
     assert (records.volumes[x.id].follows, records.volumes[other.id].serving) == ("", None)
 
 
+@simulated(three_hosts)
+async def test_a_returned_follower_whose_wwid_is_taken_is_released(cluster: SimCluster) -> None:
+    await export(cluster)
+    for command in ("create x 8M --follow v", "create other 8M", f"serve other --initiator {IQN}"):
+        await must(cluster, f"volume {command}")
+    v, x = map(cluster.state_of, ("v", "x"))
+    for owner in map(cluster.state_of, ("w", "other")):
+        records = Transaction(cluster.state())
+        records.put(replace(owner, serial=x.id))
+        restored = records.volumes[owner.id]
+        notes = [*settle_groups(records, returned={x.id})]
+        assert notes == [f"volume x no longer follows v: {owner.name} has its WWID"]
+        assert (records.volumes[x.id].follows, records.volumes[owner.id]) == ("", restored)
+        assert records.volumes[v.id].serving == v.serving
+
+
 def test_beside_the_previous_release_nothing_new_is_stored(monkeypatch: pytest.MonkeyPatch) -> None:
     async def body(cluster: SimCluster) -> None:
         for command in ("create v 8M", "create copy 8M", f"serve v --initiator {IQN}"):

@@ -4,13 +4,14 @@ from collections.abc import Collection, Iterator
 
 from vastskyd.manager.state.cluster_state import Transaction
 from vastskyd.manager.state.groups.combinations import group_error
-from vastskyd.manager.state.groups.luns import exports, names_of
+from vastskyd.manager.state.groups.luns import export_of, exports, luns_of, names_of, serial_of
 from vastskyd.manager.state.groups.members import (
     copy_standby_heads,
     is_follower,
     main_of,
     unknown_volumes,
 )
+from vastskyd.model.cluster.luns import wwid_of
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.ids import VolumeId
 
@@ -36,10 +37,26 @@ def settle_groups(records: Transaction, returned: Collection[VolumeId] = ()) -> 
         elif error := group_error(records, volume, main):
             records.update(volume, follows="", lun=None)
             yield f"volume {volume.name} no longer follows {main.name}: {error.message}"
+        elif owner := _wwid_owner(records, volume, returned):
+            records.update(volume, follows="", lun=None)
+            yield f"volume {volume.name} no longer follows {main.name}: {owner.name} has its WWID"
         elif volume.standby != main.standby:
             copy_standby_heads(records, main)
     yield from _note_missing_followers(records)
     yield from _settle_exports(records, returned)
+
+
+def _wwid_owner(records: Transaction, lun: Volume, returned: Collection[VolumeId]) -> Volume | None:
+    """Returns another LUN with the follower's WWID. Other exports count only if the follower has
+    returned to a running export, which `_settle_exports` might otherwise stop."""
+    if (own := export_of(records, lun)) is None:
+        return None
+    rivals = [own]
+    if lun.id in returned and own.id not in returned:
+        rivals = [each for each in exports(records) if each.id not in returned]
+    others = (each for export in rivals for each in luns_of(records, export) if each.id != lun.id)
+    wwid = wwid_of(serial_of(lun))
+    return next((each for each in others if wwid_of(serial_of(each)) == wwid), None)
 
 
 def _settle_exports(records: Transaction, returned: Collection[VolumeId]) -> Iterator[str]:
