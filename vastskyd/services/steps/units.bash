@@ -49,7 +49,7 @@ add_in_order() {
     if [[ $UNITS == *' '* ]] && ! is_trigger "$unit"; then
         shown=$(systemctl show --value --property=After "$unit")
         path=/run/systemd/system/$unit.d/$DROP_IN # it may be that of a former list
-        [[ ! -f $path ]] || added=$(sed -n 's/^After=//p' "$path")
+        [[ ! -f $path ]] || added=$(grep ^After= "$path" | cut -d= -f2- || true)
         for each in $UNITS; do
             [[ " $shown " == *" ${jobs[$each]:-$each} "* && " $added " != *" $each "* ]] || continue
             own_order[$1]+="$each "
