@@ -54,6 +54,7 @@ ASSUMED = {
     "layouts": {"": f"{DATA}; volume create vm18 1G; disk set host1-0 host2-0 host3-0 --class hdd",
                 "volume create data": DROP, "volume detach": "volume attach data"},
     "objects": {"backup create": NAS},
+    "security": {"snapshot create data": DATA},
     "services": {"volume serve shop": "volume create shop 1G --attach head1;"
                  " volume serve shop --mount --mkfs --owner mysql"},
     "shares": {"volume set": "snapshot create office@monday", "volume serve": DATA,
