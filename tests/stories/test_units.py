@@ -4,7 +4,6 @@ import asyncio
 
 import pytest
 
-from tests.stories.head_fixtures import gate
 from tests.stories.site_fixtures import MOUNT, story
 
 BINDS = f"""[Service]
@@ -162,37 +161,3 @@ async def test_the_mounts_of_a_heads_own_instance_do_not_prevent_a_move(site):
     await site.serve("--mount-point /var/lib/app --unit db.service")
     await site.run("volume move db n2")
     site.n1.sh("mountpoint /var/lib/app/hidden")
-
-
-@story(allowed_units=("paths.service", "db.service", "last.service"))
-async def test_a_unit_that_an_earlier_one_wants_waits_for_that(site):
-    """systemctl queues one job at a time, so the unit between them has none yet."""
-    first, second, third = "paths.service", "db.service", "last.service"
-    site.install(first, f"[Unit]\nWants={third}\n[Service]\nType=oneshot\nExecStart={gate(first)}")
-    site.install(second, "[Service]\nExecStart=sleep infinity")
-    site.install(third, "[Service]\nExecStart=sleep infinity")
-    await site.serve(f"--unit {first} --unit {second} --unit {third}")
-    await site.run("volume serve db --pause")
-    site.n1.sh(f"systemctl stop {first} {second} {third}")
-    with site.n1.closed_gate(first):
-        site.n1.sh(f"systemctl start --no-block {first}")
-        site.n1.wait_for(f"[ $(systemctl show --value --property SubState {first}) = start ]")
-        assert site.n1.shown(third) == "inactive"
-    site.n1.wait_for(f"systemctl is-active {third}")
-
-
-@story(allowed_units=("paths.service", "db.service", "last.service"))
-async def test_the_order_in_a_unit_file_overrides_that_of_the_list(site):
-    first, second, third = units = "paths.service", "db.service", "last.service"
-    service = "[Service]\nExecStart=sleep infinity"
-    site.install(first, f"[Unit]\nRequires={third}\nAfter={third}\n{service}")
-    site.install(second, service)
-    site.install(third, service)
-
-    def predecessors(unit: str) -> set[str]:
-        return set(site.n1.shown(unit, "After").split()).intersection(units)
-
-    await site.serve(f"--unit {first} --unit {second} --unit {third}")
-    assert list(map(predecessors, units)) == [{third}, {first, third}, set()]
-    await site.run(f"volume serve db --mount --unit {second} --unit {first} --unit {third}")
-    assert list(map(predecessors, units)) == [{second, third}, set(), {second}]

@@ -122,6 +122,13 @@ def test_they_survive_a_restart(cluster: Cluster, writers: dict[str, Writer]) ->
     check_clients(cluster, writers)
 
 
+def test_they_survive_a_repair(cluster: Cluster, writers: dict[str, Writer]) -> None:
+    head = serving_head(cluster, "nfs")
+    head.run("systemctl stop nfs-server", LIMIT_S)
+    eventually("the head starts it", lambda: head.run("systemctl is-active nfs-server"), LIMIT_S)
+    check_clients(cluster, writers)
+
+
 def test_they_survive_a_power_cut(cluster: Cluster, writers: dict[str, Writer]) -> None:
     await_redundancy(cluster)
     head = serving_head(cluster, "nfs")

@@ -5,16 +5,12 @@ readonly OVERRIDES=/run/systemd/system.control
 
 # Makes the user's units depend on this volume and its followers, and start in the order of UNITS.
 bind_units() {
-    local path unit previous='' changed=$SETTINGS/changed-units job ordered=''
-    local -A own_order=()
+    local path unit previous='' changed=$SETTINGS/changed-units job
     local -A jobs=() # the services of timers and path units, which depend on the volume too
     for unit in $UNITS; do
         is_trigger "$unit" || continue
         job=$(systemctl show --value --property=Unit "$unit")
         [[ $job != *.service || " $UNITS " == *" $job "* ]] || jobs[$unit]=$job
-    done
-    for unit in $UNITS; do
-        add_in_order "$unit"
     done
     for path in /run/systemd/system/*.d/"$DROP_IN"; do
         unit=${path#/run/systemd/system/}
@@ -26,51 +22,22 @@ bind_units() {
     for path in /run/systemd/system/*.d/"51-vastsky-$ID.conf"; do
         remove_drop_in "$path"
     done
-    for unit in $ordered; do
+    for unit in $UNITS; do
         if is_trigger "$unit"; then # it precedes its service, which may be listed before it
-            [[ -z ${jobs[$unit]:-} ]] || bind_unit "${jobs[$unit]}" "$(added_order "$unit")" job
+            [[ -z ${jobs[$unit]:-} ]] || bind_unit "${jobs[$unit]}" "$previous" job
             bind_unit "$unit" ''
         else
-            bind_unit "$unit" "$(added_order "$unit")"
-            # All of them: systemctl queues one job at a time, and an earlier unit may want this one.
-            previous+=${previous:+ }$unit
+            bind_unit "$unit" "$previous"
+            previous=$unit
         fi
     done
     keep_units_loaded
     reload_units
 }
 
-# Appends a unit to the caller's `ordered`, after the listed units that its own settings order before
-# it. systemd would refuse to start a cycle.
-add_in_order() {
-    local unit=${jobs[$1]:-$1} each shown added='' path
-    [[ -z ${own_order[$1]:-} ]] || return 0
-    own_order[$1]=' '
-    if [[ $UNITS == *' '* ]] && ! is_trigger "$unit"; then
-        shown=$(systemctl show --value --property=After "$unit")
-        path=/run/systemd/system/$unit.d/$DROP_IN # it may be that of a former list
-        [[ ! -f $path ]] || added=$(grep ^After= "$path" | cut -d= -f2- || true)
-        for each in $UNITS; do
-            [[ " $shown " == *" ${jobs[$each]:-$each} "* && " $added " != *" $each "* ]] || continue
-            own_order[$1]+="$each "
-            add_in_order "$each"
-        done
-    fi
-    ordered+=" $1"
-}
-
-# Prints the caller's `previous` without the unit's own order, which add_in_order must still recognize.
-added_order() {
-    local each added=''
-    for each in $previous; do
-        [[ ${own_order[$1]} == *" $each "* ]] || added+=${added:+ }$each
-    done
-    printf %s "$added"
-}
-
 is_trigger() { [[ $1 == *.timer || $1 == *.path ]]; }
 
-# bind_unit UNIT PREVIOUS-UNITS [job]
+# bind_unit UNIT PREVIOUS-UNIT [job]
 bind_unit() {
     local path=/run/systemd/system/$1.d/$DROP_IN text
     text=$(drop_in "$@")
@@ -118,7 +85,7 @@ stop_unbound() {
     esac
 }
 
-# drop_in UNIT PREVIOUS-UNITS [job]. vastskyd adds the address before it starts the unit. `Before=` lets a
+# drop_in UNIT PREVIOUS-UNIT [job]. vastskyd adds the address before it starts the unit. `Before=` lets a
 # fenced head remove the address without waiting for the unit. With a job, it would make each restart
 # of the service wait until the job has finished.
 #
