@@ -175,6 +175,7 @@ def test_manager_with_a_full_disk_reports_it_and_continues() -> None:
         status = await cluster.status()
         assert status.health == "critical"
         assert "h1 cannot write its records" in status.problems[0]
+        assert "free some space" in status.worst_problems[0].hint
         cluster.world.power_cut("s1")
         await asyncio.sleep(30)
         assert "leg-lost" not in await cluster.events()  # nothing could be decided

@@ -29,6 +29,7 @@ class RecordStore:
         self._store = store
         self._clock = clock
         self.error = ""
+        self._hint = ""
         self.waited_s = 0.0
 
     def load(self) -> Transaction:
@@ -50,7 +51,7 @@ class RecordStore:
         except (NoSpaceError, DeviceError, UnreachableError) as error:
             if not self.error:
                 log.error("cannot write the manager's records: %s", error.message)
-            self.error = error.message
+            self.error, self._hint = error.message, error.hint
             raise
         finally:
             self.waited_s += self._clock.monotonic_s() - began_s
@@ -69,7 +70,7 @@ class RecordStore:
         if not self.error:
             return status
         message = f"manager {status.manager} cannot write its records: {self.error}"
-        problem = Problem.of(ProblemKind.DATABASE, message)
+        problem = Problem.of(ProblemKind.DATABASE, message, self._hint)
         return msgspec.structs.replace(
             status,
             health="critical",
