@@ -111,8 +111,12 @@ def test_claim_is_grown_cloned_and_deleted(site: Cluster) -> None:
     size = {"volume_id": "v", "capacity_range": {"required_bytes": 64 * MIB}}
     csi(first, ("ControllerExpandVolume", size))
     eventually("the file system has grown", lambda: size_mib(second, "/mnt/v") > 48, 60)
-    stats = csi(second, ("NodeGetVolumeStats", {"volume_id": "v", "volume_path": "/mnt/v"}))
-    assert int(stats["usage"][0]["available"]) > 16 * MIB
+    stats = ("NodeGetVolumeStats", {"volume_id": "v", "volume_path": "/mnt/v"})
+
+    def available() -> int:
+        return int(csi(second, stats)["usage"][0].get("available", 0))
+
+    eventually("the head has reported the space", lambda: available() > 16 * MIB, 60)
     source = {"volume": {"volume_id": "v"}}
     clone = new_volume("c", FILES, 96, parameters=CLASS, volume_content_source=source)
     csi(second, ("CreateVolume", clone), *start("c", FILES, readonly=True))
