@@ -90,8 +90,10 @@ def test_claim_is_mounted_twice_and_deleted_only_without_clients(run: Run, crash
             await second.publish("v", FILES)
         with pytest.raises(errors.BusyError, match="one writer"):
             await first.publish("v", FILES | {"access_mode": {"mode": 6}}, "other")
-        stats = await second.stats()
-        assert stats["usage"][0]["total"] == 16 * MIB
+        async with asyncio.timeout(10):
+            while "usage" not in (stats := await second.stats()):  # noqa: ASYNC110
+                await asyncio.sleep(0.1)
+        assert stats["usage"][0]["total"] == stats["usage"][0]["available"] == 16 * MIB
         assert not stats["volume_condition"]["abnormal"]
         for driver in (first, second):
             await driver.node.release_after_boot()
@@ -267,7 +269,9 @@ def test_mounted_claim_needs_no_manager_and_a_stopped_one_is_reported(run: Run) 
         await driver.create("v", FILES, parameters=ipv6)
         await driver.publish("v", FILES)
         await cluster.do(requests.DetachVolume(volume="v"))
-        assert (await driver.stats())["volume_condition"]["abnormal"]
+        stats = await driver.stats()
+        assert stats["volume_condition"]["abnormal"]
+        assert "usage" not in stats  # an unknown space must not seem to be used up
         status = (await driver("ControllerGetVolume", volume_id="v"))["status"]
         assert status["volume_condition"]["abnormal"]
         with pytest.raises(errors.BusyError, match="not served"):

@@ -112,11 +112,8 @@ def test_claim_is_grown_cloned_and_deleted(site: Cluster) -> None:
     csi(first, ("ControllerExpandVolume", size))
     eventually("the file system has grown", lambda: size_mib(second, "/mnt/v") > 48, 60)
     stats = ("NodeGetVolumeStats", {"volume_id": "v", "volume_path": "/mnt/v"})
-
-    def available() -> int:
-        return int(csi(second, stats)["usage"][0].get("available", 0))
-
-    eventually("the head has reported the space", lambda: available() > 16 * MIB, 60)
+    usage = eventually("the space is known", lambda: csi(second, stats).get("usage"), 60)
+    assert int(usage[0]["available"]) > 16 * MIB
     source = {"volume": {"volume_id": "v"}}
     clone = new_volume("c", FILES, 96, parameters=CLASS, volume_content_source=source)
     csi(second, ("CreateVolume", clone), *start("c", FILES, readonly=True))

@@ -217,9 +217,11 @@ class Node:
 
     async def stats(self, request: Message) -> Fields:
         if share := await self._mounted_share(request):  # statvfs would hang during a failover
-            space = {"unit": _BYTES, "used": share.used_bytes, "available": share.free_bytes}
-            space["total"] = share.used_bytes + share.free_bytes or share.size_bytes
-            return {"usage": [space], **catalog.condition(share.state, "serving", share.message)}
+            condition = catalog.condition(share.state, "serving", share.message)
+            if not (total_bytes := share.used_bytes + share.free_bytes):  # its head has not said
+                return condition
+            space = {"total": total_bytes, "used": share.used_bytes, "available": share.free_bytes}
+            return {"usage": [{"unit": _BYTES, **space}], **condition}
         if self._is_lost(Path(request.volume_path)):
             return _FAILED
         name, path = request.volume_id, self._mounted(request)
