@@ -220,8 +220,9 @@ def test_commits_are_refused_after_an_io_error(path: Path) -> None:
 
     real = store._connection
     store._connection = Failing()  # type: ignore[assignment]
-    with pytest.raises(DeviceError, match="I/O error"):
+    with pytest.raises(DeviceError, match="I/O error") as raised:
         store.commit((("k", "a", b"1"),), ())
+    assert f"repair the file system of {path.parent}" in raised.value.hint
     store._connection = real
     with pytest.raises(DeviceError, match="writes are disabled"):
         store.commit((("k", "a", b"1"),), ())

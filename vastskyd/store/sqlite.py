@@ -105,8 +105,7 @@ class SqliteStore:
             if self._write_failure:
                 raise DeviceError(
                     f"{self._path}: writes are disabled after an error: {self._write_failure}",
-                    hint="the manager reopens it automatically; check `journalctl -k` for"
-                    " disk errors",
+                    hint=_repair_hint(self._path),
                 )
             try:
                 self._connection.execute("BEGIN IMMEDIATE")
@@ -251,7 +250,12 @@ def vastsky_error(path: Path, error: sqlite3.Error) -> VastskyError:
         return DamagedError(f"{path} is damaged: {error}", hint=_RESTORE)
     if code == sqlite3.SQLITE_FULL:
         return _no_space(path, str(error))
-    return DeviceError(f"{path}: {error}")
+    is_unusable = code in (sqlite3.SQLITE_IOERR, sqlite3.SQLITE_READONLY, sqlite3.SQLITE_CANTOPEN)
+    return DeviceError(f"{path}: {error}", hint=_repair_hint(path) if is_unusable else "")
+
+
+def _repair_hint(path: Path) -> str:
+    return f"check `journalctl -k` for disk errors, and repair the file system of {path.parent}"
 
 
 def _no_space(path: Path, reason: str) -> NoSpaceError:
