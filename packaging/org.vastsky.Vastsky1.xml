@@ -1228,7 +1228,7 @@
       </arg>
     </method>
     <method name="Rename">
-      <annotation name="org.gtk.GDBus.DocString" value="Renames a volume online. Its device is renamed within seconds. Object paths that contain the name change too. Errors: Conflict, Exists, NotFound. polkit: org.vastsky.vastsky1.change-volume." />
+      <annotation name="org.gtk.GDBus.DocString" value="Renames a volume online. Its device is renamed within seconds. Object paths that contain the name change too. While another volume's device still has the new name on a host that uses this volume, the call waits for that host, or is refused. Errors: Conflict, Exists, NotFound. polkit: org.vastsky.vastsky1.change-volume." />
       <arg name="name" type="s" direction="in">
         <annotation name="org.gtk.GDBus.DocString" value="The new name. The device becomes /dev/vastsky/NAME." />
       </arg>

@@ -8,8 +8,8 @@ import pytest
 from tests.contract.exports_world import WORLDS, ExportsWorld
 from tests.contract.nbd_fixtures import EXTENT1, EXTENT2, HEAD1, HEAD2, export
 from tests.waiting import HANG_LIMIT_S
-from vastskyd.model.device_names import write_back_name
 from vastskyd.model.errors import ConflictError, DeviceError, NotFoundError
+from vastskyd.model.export_names import write_back_name
 from vastskyd.ports.transport import Export
 
 

@@ -17,8 +17,8 @@ from msgspec.structs import replace
 from tests.contract.lab_world import LabWorld, aside
 from tests.contract.mirror_fixtures import held
 from vastskyd.model.cluster.serving import Serving
-from vastskyd.model.device_names import served_target
 from vastskyd.model.errors import DeviceError
+from vastskyd.model.export_names import served_target
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.state.needs import Need, NeedKind, Unmet
 from vastskyd.model.units import MIB

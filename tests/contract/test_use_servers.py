@@ -9,8 +9,8 @@ from msgspec.structs import replace
 from tests.contract.exports_world import WORLDS, Connection, ExportsWorld
 from tests.waiting import HANG_LIMIT_S
 from vastskyd.model.cluster.records import Encryption
-from vastskyd.model.device_names import use_server_name
 from vastskyd.model.errors import DeviceError
+from vastskyd.model.export_names import use_server_name
 from vastskyd.model.ids import NodeId, VolumeId
 from vastskyd.ports.use_servers import UseExport
 

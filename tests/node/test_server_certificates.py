@@ -10,7 +10,7 @@ from tests.node.daemon_fixtures import MovedClock
 from tests.peers.lab import CLUSTER, HOST, NOW_S, S1
 from vastskyd.kernel.subprocesses import Outcome
 from vastskyd.model.cluster.records import Encryption
-from vastskyd.model.device_names import export_unit
+from vastskyd.model.export_names import export_unit
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol.certificates import DAY_S
 from vastskyd.node.export_certificates import ServerCertificates

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from vastskyd.model import device_names
 from vastskyd.model.cluster.records import Encryption, Role
 from vastskyd.model.device_names import LegName, PathName, VolumeDeviceName
+from vastskyd.model.export_names import export_name
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
 from vastskyd.model.state.desired_state import Endpoint
 from vastskyd.model.units import MIB
@@ -57,7 +58,7 @@ class Stack:
         )
         addresses = self.world.hosts["head"].addresses
         await host.exports.ensure_server(ExportServer(HEAD, PORT, addresses, Encryption.TLS))
-        name = device_names.export_name(extent(number), f"key{self.epoch}")
+        name = export_name(extent(number), f"key{self.epoch}")
         await host.exports.add(Export(HEAD, extent(number), self.epoch, name), device)
 
     async def connect(self, number: int) -> str:
@@ -68,7 +69,7 @@ class Stack:
             path = await self.head.kernel.initiator.connect(
                 PathName(extent(number), self.epoch, network),
                 Endpoint(network=network, address=store.addresses[network], port=PORT),
-                device_names.export_name(extent(number), f"key{self.epoch}"),
+                export_name(extent(number), f"key{self.epoch}"),
                 Encryption.TLS,
                 store.node,
                 self.head.addresses[network],

@@ -13,7 +13,7 @@ from tests.sim.fixtures.volumes import at_the_end, writing
 from tests.sim.shapes import simulated
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
-from vastskyd.model.errors import UnreachableError
+from vastskyd.model.errors import ConflictError, UnreachableError
 from vastskyd.model.ids import NodeId
 
 HEAD = "h1"
@@ -89,3 +89,40 @@ async def test_a_rename_warns_if_it_cannot_learn_the_name_of_the_device(
         result = await vastskyctl(ask, f"volume rename {names}")
         assert result.code == 0
         assert "its device may still have the former name" in result.output
+
+
+async def two_volumes(cluster: SimCluster, options: str) -> None:
+    """Attaches v and new on h2. With --shared, h2 is not their head."""
+    for name in ("v", "new"):
+        await must(cluster, f"volume create {name} 8M {options}")
+        for host in ("h1", "h2 --also") if options else ("h2",):
+            await must(cluster, f"volume attach {name} {host}")
+
+
+@pytest.mark.parametrize("options", ["", "--shared"])
+@simulated(lambda: SimCluster(7))
+async def test_a_name_is_reused_only_when_its_former_device_has_given_it_up(
+    cluster: SimCluster, options: str
+) -> None:
+    await two_volumes(cluster, options)
+    cluster.world.freeze("h2")
+    asyncio.get_running_loop().call_later(1, cluster.world.thaw, "h2")
+    await cluster.ask(requests.RenameVolume(volume="v", name="old"))
+    await cluster.ask(requests.RenameVolume(volume="new", name="v"))
+    assert cluster.world.hosts["h2"].has_volume("old")
+
+
+@pytest.mark.parametrize("options", ["", "--shared"])
+@simulated(lambda: SimCluster(7))
+async def test_a_name_is_refused_while_an_absent_host_has_it_for_another_volume(
+    cluster: SimCluster, options: str
+) -> None:
+    await two_volumes(cluster, options)
+    await must(cluster, "volume create elsewhere 8M --attach h1")
+    cluster.world.kill_daemon("h2", 60)
+    await asyncio.sleep(2)
+    await cluster.ask(requests.RenameVolume(volume="v", name="old"))
+    with pytest.raises(ConflictError, match="/dev/vastsky/v on h2 is still volume old"):
+        await cluster.ask(requests.RenameVolume(volume="new", name="v"))
+    for names in (("elsewhere", "v"), ("v", "elsewhere"), ("old", "v")):
+        await cluster.ask(requests.RenameVolume(volume=names[0], name=names[1]))

@@ -35,8 +35,8 @@ from vastskyd.manager.state.identities import inherited_plans
 from vastskyd.manager.state.node_status import NodeStatuses
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import AttachmentState, CacheMode
-from vastskyd.model.device_names import served_target
 from vastskyd.model.errors import BusyError, ConflictError, InvalidError
+from vastskyd.model.export_names import served_target
 from vastskyd.model.units import MIB
 from vastskyd.model.volume_fields import VOLUME_FIELDS, Kept
 

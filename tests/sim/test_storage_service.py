@@ -16,8 +16,9 @@ from tests.sim.fixtures.storage_host import (
     sim,
     spec,
 )
-from vastskyd.model.device_names import LegName, export_name, extent_dm_name
+from vastskyd.model.device_names import LegName, extent_dm_name
 from vastskyd.model.errors import UnreachableError
+from vastskyd.model.export_names import export_name
 from vastskyd.model.ids import ClusterId, ExtentId, NodeId
 from vastskyd.model.state.desired_state import (
     ExtentPresence,

@@ -21,7 +21,7 @@ from tests.transports.qemu_versions import world
 from tests.waiting import block_until
 from tools.lab.cached_disk import CachedDisk
 from vastskyd.model.cluster.records import Encryption
-from vastskyd.model.device_names import use_server_name, write_back_name
+from vastskyd.model.export_names import use_server_name, write_back_name
 from vastskyd.model.units import MIB
 from vastskyd.ports.transport import Export
 from vastskyd.ports.use_servers import UseExport

@@ -8,7 +8,7 @@ import pytest
 from tests.contract.exports_world import QemuWorld, qemu_world
 from tests.kernel.loops import flushes
 from tests.transports.nbd_client import NbdClient
-from vastskyd.model.device_names import write_back_name
+from vastskyd.model.export_names import write_back_name
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.ports.transport import Export
 

@@ -19,8 +19,8 @@ from tests.transports.thread_activity import largest_epoll_set, serving_thread
 from tests.waiting import until
 from vastskyd.kernel import sysfs
 from vastskyd.model.cluster.records import Encryption
-from vastskyd.model.device_names import export_unit
 from vastskyd.model.errors import UnreachableError
+from vastskyd.model.export_names import export_unit
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.ports.transport import Export
 from vastskyd.transports.nbd import io_threads, target, warm_up

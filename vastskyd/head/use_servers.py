@@ -13,8 +13,8 @@ import msgspec
 from vastskyd.head.planning.observed import ObservedDevices, ObservedVolume
 from vastskyd.head.planning.serving import has_cached_paths
 from vastskyd.model.cluster.records import Encryption
-from vastskyd.model.device_names import use_server_name, use_server_volume
 from vastskyd.model.errors import BusyError, VastskyError
+from vastskyd.model.export_names import use_server_name, use_server_volume
 from vastskyd.model.ids import NodeId, VolumeId
 from vastskyd.model.protocol.peer_requests import OpenUse, UseOpened
 from vastskyd.model.state.desired_state import HeadDesiredState, VolumeSpec

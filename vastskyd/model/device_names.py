@@ -1,16 +1,15 @@
-"""Forms and parses the names of all devices, exports and arrays.
+"""Forms and parses the names of all devices and arrays.
 
 device-mapper allows 127 bytes for a name and 128 for a UUID; a leg's UUID is the longest with 69.
 QEMU allows 31 bytes for a node name: "x-" and 16 digits.
 """
 
-import hashlib
 import re
 from functools import lru_cache
 
 import msgspec
 
-from vastskyd.model.ids import ExtentId, NodeId, VolumeId
+from vastskyd.model.ids import ExtentId, VolumeId
 
 UUID_PREFIX = "VASTSKY-"
 # Ends the UUID of a guest disk, which udev then does not probe.
@@ -36,10 +35,6 @@ _LINK = re.compile(r"VASTSKY-LINK-([0-9a-f]{24})-(\d{1,10})")
 _CIPHER = re.compile(r"VASTSKY-CIPHER-([0-9a-f]{24})(?:-(\d{1,8}))?-(\d{1,10})")
 _CLONE = re.compile(r"VASTSKY-CLONE-([0-9a-f]{24})-([0-9a-f]{16})-(\d{1,10})")
 _VOLUME = re.compile(r"VASTSKY-VOLUME-([0-9a-f]{24})-(\d{1,10})(-GUEST)?")
-
-
-IQN_PREFIX = "iqn.2026-01.org.vastsky:"
-NQN_PREFIX = "nqn.2026-01.org.vastsky:"
 
 
 class LegName(msgspec.Struct, frozen=True):
@@ -486,6 +481,11 @@ def volume_dm_name(name: str) -> str:
     return f"vastsky-volume-{name}"
 
 
+def parse_volume_dm_name(dm_name: str) -> str:
+    """Returns the NAME of the device's link /dev/vastsky/NAME; empty for any other device."""
+    return dm_name.partition(volume_dm_name(""))[2]
+
+
 def snapshot_dm_name(name: str) -> str:
     """Returns the device-mapper name of the snapshot VOLUME@SNAPSHOT. The udev rule makes
     /dev/vastsky/VOLUME@SNAPSHOT from it."""
@@ -547,51 +547,3 @@ def array_uuid(volume: VolumeId, segment: int) -> str:
 
 def parse_array_uuid(uuid: str) -> tuple[VolumeId, int]:
     return VolumeId(uuid[:24]), int(uuid[24:], 16)
-
-
-LONG_EXPORT_KEY_DIGITS = 48
-"""A key of this length tells an NVMe target that the head uses a secret NQN. DH-HMAC-CHAP accepts
-keys of 32, 48 and 64 bytes."""
-
-
-def export_name(extent: ExtentId, export_key: str) -> str:
-    return f"{extent}-{export_key}"
-
-
-def write_back_name(name: str) -> str:
-    """Returns the name of an export while it is in write-back mode. A head therefore cannot connect
-    to it unknowingly."""
-    return f"{name}.write-back"
-
-
-def export_key(extent: ExtentId, name: str) -> str:
-    """Returns the key contained in an export's name.
-
-    >>> export_key(ExtentId("e1"), export_name(ExtentId("e1"), "key"))
-    'key'
-    """
-    return name.removeprefix(f"{extent}-")
-
-
-def served_target(volume: VolumeId) -> str:
-    """Returns the name of the iSCSI target that serves a volume to external initiators."""
-    return f"{IQN_PREFIX}volume.{volume}"
-
-
-def use_server_name(volume: VolumeId, user: NodeId) -> str:
-    """Returns the name of the server that exports a shared volume to a host. It is part of a
-    socket's path, which has no space for a long host name."""
-    return f"{volume}.{hashlib.sha256(user.encode()).hexdigest()[:16]}"
-
-
-def is_use_server(name: str) -> bool:
-    """Tells these servers from those of extents, which have the name of a head."""
-    return "." in name
-
-
-def use_server_volume(name: str) -> VolumeId:
-    return VolumeId(name.partition(".")[0])
-
-
-def export_unit(head: NodeId) -> str:
-    return f"vastsky-export@{head}.service"

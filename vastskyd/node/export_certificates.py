@@ -12,8 +12,8 @@ from typing import Protocol
 from cryptography import x509
 
 from vastskyd.model.cluster.records import Encryption
-from vastskyd.model.device_names import export_unit
 from vastskyd.model.errors import VastskyError
+from vastskyd.model.export_names import export_unit
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol.certificates import WARNED_S
 from vastskyd.peers.ca import (

@@ -14,8 +14,8 @@ from vastskyd.model.api.views.shares import ShareSession
 from vastskyd.model.cluster.luns import Lun
 from vastskyd.model.cluster.objects.services import GatewayReport, LocatedVersion, ObjectService
 from vastskyd.model.cluster.serving import Serving, Share
-from vastskyd.model.device_names import served_target
 from vastskyd.model.errors import DeviceError
+from vastskyd.model.export_names import served_target
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.state.needs import (
     Account,

@@ -8,10 +8,10 @@ from vastskyd.model.device_names import (
     MaskName,
     SplitName,
     clone_extent_dm_name,
-    export_name,
     extent_dm_name,
     parse_extent_uuid,
 )
+from vastskyd.model.export_names import export_name
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.ondisk.disk_metadata import ExtentRecord, ExtentRecordState
 from vastskyd.model.state.desired_state import ExtentPresence, ExtentSpec, StorageDesiredState

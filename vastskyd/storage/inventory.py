@@ -5,8 +5,8 @@ from contextlib import suppress
 
 import msgspec
 
-from vastskyd.model.device_names import export_key
 from vastskyd.model.errors import BusyError, DeviceError, NotFoundError
+from vastskyd.model.export_names import export_key
 from vastskyd.model.protocol.host_inventory import (
     ExportInventory,
     ExportServerInventory,

@@ -14,8 +14,9 @@ from vastskyd.kernel import device_users, direct_io, idle_zeroing, subprocesses,
 from vastskyd.kernel.call_client import Calls
 from vastskyd.kernel.devicemapper import loops, mirrors, rewrites
 from vastskyd.kernel.md import stored_log, superblock
-from vastskyd.model.device_names import ISCSI_VENDOR, NQN_PREFIX
+from vastskyd.model.device_names import ISCSI_VENDOR
 from vastskyd.model.errors import ConflictError, DeviceError, VastskyError
+from vastskyd.model.export_names import NQN_PREFIX
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.ondisk.disk_metadata import (
     AREA_START_BYTES,

@@ -19,8 +19,9 @@ from vastskyd.head.planning.actions import Action, Connect
 from vastskyd.head.planning.observed import ObservedDevices
 from vastskyd.model.changes import without
 from vastskyd.model.cluster.records import Transport
-from vastskyd.model.device_names import NO_CACHE, PathName, write_back_name
+from vastskyd.model.device_names import NO_CACHE, PathName
 from vastskyd.model.errors import LateError, UnreachableError
+from vastskyd.model.export_names import write_back_name
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.protocol.peer_requests import Drained, EndPaths, Flushed, FlushPaths
 from vastskyd.model.state.desired_state import Endpoint, LegSpec

@@ -64,7 +64,7 @@ from vastskyd.head.planning.teardown import plan_teardown
 from vastskyd.model.cluster.keys import HEADER_BYTES
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import LegState
-from vastskyd.model.device_names import LegName, volume_dm_name
+from vastskyd.model.device_names import LegName, parse_volume_dm_name
 from vastskyd.model.errors import DeviceError, VastskyError
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.state.desired_state import LegSpec, VolumeSpec
@@ -169,7 +169,7 @@ def plan_volume(
     if spec.id in observed.volumes:
         size_bytes = observed.volumes[spec.id].size_bytes
         size_bytes += HEADER_BYTES if spec.crypt and size_bytes and not spec.shared else 0
-        _, _, name = observed.volumes[spec.id].dm_name.partition(volume_dm_name(""))
+        name = parse_volume_dm_name(observed.volumes[spec.id].dm_name)
         status = msgspec.structs.replace(status, size_bytes=size_bytes, name=name)
     if spec.pool is not None:
         status = msgspec.structs.replace(status, pool=report_of(draft))

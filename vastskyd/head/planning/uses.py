@@ -36,7 +36,7 @@ from vastskyd.head.planning.use_actions import (
     SuspendLink,
 )
 from vastskyd.model.cluster.keys import HEADER_BYTES
-from vastskyd.model.device_names import PathName, volume_dm_name
+from vastskyd.model.device_names import PathName, parse_volume_dm_name, volume_dm_name
 from vastskyd.model.state.desired_state import VolumeSpec
 from vastskyd.model.state.use_state import UseCondition, UseSpec, UseStatus
 from vastskyd.ports.crypt import CryptTable
@@ -237,4 +237,5 @@ def _status(
         condition=condition,
         size_bytes=size_bytes + (HEADER_BYTES if spec.crypt and size_bytes else 0),
         users=users,
+        name="" if seen.top is None else parse_volume_dm_name(seen.top.dm_name),
     )

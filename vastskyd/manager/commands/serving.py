@@ -29,8 +29,8 @@ from vastskyd.model.cluster.luns import ISCSI_NAME, chap_credential, target_name
 from vastskyd.model.cluster.network import SERVED_PORT, with_port
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.cluster.serving import ServiceKind, Serving
-from vastskyd.model.device_names import served_target
 from vastskyd.model.errors import ConflictError, InvalidError
+from vastskyd.model.export_names import served_target
 
 INITIATORS_MAX = 64
 # Windows takes secrets of 12 to 16 characters.

@@ -19,7 +19,7 @@ from vastskyd.manager.state.groups.members import followers_of
 from vastskyd.manager.state.services import check_no_initiators, check_not_paused
 from vastskyd.manager.state.space.sector_sizes import differing_disks, sector_bytes
 from vastskyd.manager.state.support import check_heads, check_support
-from vastskyd.manager.state.volumes import check_detached, check_name_free
+from vastskyd.manager.state.volumes import check_detached, check_device_name_free, check_name_free
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job, JobKind
@@ -77,6 +77,7 @@ def rename_volume(context: PlanningContext, request: requests.RenameVolume) -> N
         )
     if volume.serving is not None and volume.serving.mount and not volume.serving.path:
         check_not_paused(context, volume)  # its mount point changes
+    check_device_name_free(context, volume, name)
     change_volume(context, volume, name=name)
     message = f"volume {volume.name} is now named {name}"
     context.event(Severity.INFO, "volume-renamed", volume.id, message)

@@ -51,8 +51,8 @@ from vastskyd.model.cluster.records import (
     Volume,
 )
 from vastskyd.model.cluster.volume_settings import settings_of
-from vastskyd.model.device_names import export_name
 from vastskyd.model.errors import ConflictError
+from vastskyd.model.export_names import export_name
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.protocol.levels import LEVEL
 from vastskyd.model.protocol.previous_release import may_list_blocks

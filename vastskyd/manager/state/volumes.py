@@ -4,12 +4,13 @@ from typing import Any
 
 import msgspec
 
-from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.context import NotYetError, PlanningContext
 from vastskyd.manager.state.services import how_to_detach
 from vastskyd.manager.state.space.new_segments import Placed, new_segments
 from vastskyd.manager.state.space.sector_sizes import common_sector_bytes
 from vastskyd.model.cluster.layouts import LAYOUTS, has_unsafe_transport
 from vastskyd.model.cluster.records import Transport, Volume, VolumeState
+from vastskyd.model.device_names import volume_device
 from vastskyd.model.errors import BusyError, ConflictError, ExistsError
 
 WAIT_HINT = "wait for its job, which `vastskyctl job list --running` shows"
@@ -51,6 +52,27 @@ def name_taken(name: str, hint: str = "") -> ExistsError:
 def check_name_free(context: PlanningContext, name: str) -> None:
     if context.records.volume_named(name) is not None:
         raise name_taken(name)
+
+
+def check_device_name_free(context: PlanningContext, volume: Volume, name: str) -> None:
+    """Raises an error while a host that uses the volume has the name for another volume's device.
+    Its programs would take that device for this volume."""
+    attachment = volume.user_attachment()
+    heads = [attachment.head] if attachment else []
+    for node in (*heads, *(use.node for use in volume.uses)):
+        status = context.node_status[node]
+        holders = [each.id for each in status.volumes.values() if each.name == name]
+        holders += (each.volume for each in status.uses.values() if each.name == name)
+        if (holder := next((each for each in holders if each != volume.id), None)) is None:
+            continue
+        if context.may_wait and status.online:
+            raise NotYetError
+        other = context.records.volumes.get(holder)
+        raise ConflictError(
+            f"{volume_device(name)} on {node} is still volume {other.name if other else holder}",
+            hint=f"try again when {node} has given that name up; `vastskyctl status` shows why it"
+            " has not",
+        )
 
 
 def check_created(volume: Volume) -> None:

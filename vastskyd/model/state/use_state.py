@@ -64,3 +64,5 @@ class UseStatus(SparseRecord):
     message: str = ""
     error_code: str = ""
     hint: str = ""
+    name: str = ""
+    """The name that its device has in /dev/vastsky; empty without one."""

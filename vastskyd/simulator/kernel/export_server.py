@@ -5,7 +5,7 @@ from collections.abc import Callable
 from typing import Any, Protocol
 
 from vastskyd.model.cluster.records import Encryption, Transport
-from vastskyd.model.device_names import write_back_name
+from vastskyd.model.export_names import write_back_name
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.ports.transport import Export, ExportServer
 from vastskyd.simulator.kernel.blocks import Bio, Block, KernelState, Op

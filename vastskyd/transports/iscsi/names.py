@@ -8,7 +8,8 @@ its connections.
 import hashlib
 import re
 
-from vastskyd.model.device_names import IQN_PREFIX, PathName
+from vastskyd.model.device_names import PathName
+from vastskyd.model.export_names import IQN_PREFIX
 from vastskyd.model.ids import ExtentId
 
 HEAD_USER, TARGET_USER = "head", "target"

@@ -23,8 +23,8 @@ from vastskyd.kernel import sysfs, tcp_connections
 from vastskyd.kernel.addresses import HostAddresses
 from vastskyd.model.cluster.network import SERVED_PORT, with_port
 from vastskyd.model.cluster.serving import Serving
-from vastskyd.model.device_names import served_target
 from vastskyd.model.errors import BusyError, DeviceError
+from vastskyd.model.export_names import served_target
 from vastskyd.model.ids import VolumeId
 from vastskyd.ports.volume_target import Follower, ServedVolume
 from vastskyd.transports.iscsi import volume_portals

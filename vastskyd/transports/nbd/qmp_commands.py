@@ -12,8 +12,8 @@ from typing import Any
 import msgspec
 
 from vastskyd.model.cluster.records import Encryption
-from vastskyd.model.device_names import write_back_name
 from vastskyd.model.errors import DECODE_ERRORS, DamagedError, InvalidError
+from vastskyd.model.export_names import write_back_name
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.record import Record
 from vastskyd.ports.transport import Export, ExportServer

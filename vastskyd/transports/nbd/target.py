@@ -17,7 +17,7 @@ from pathlib import Path
 from socket import AF_UNIX, socket
 
 from vastskyd.kernel import sysfs
-from vastskyd.model.device_names import CloneExtentName, export_unit, is_use_server
+from vastskyd.model.device_names import CloneExtentName
 from vastskyd.model.errors import (
     BusyError,
     ConflictError,
@@ -27,6 +27,7 @@ from vastskyd.model.errors import (
     NotFoundError,
     UnreachableError,
 )
+from vastskyd.model.export_names import export_unit, is_use_server
 from vastskyd.model.ids import ExtentId, NodeId, node_id
 from vastskyd.model.memo import Memo
 from vastskyd.ports.transport import Export, ExportServer, Runner

@@ -5,8 +5,8 @@ import socket
 from pathlib import Path
 
 from vastskyd.model.cluster.network import USE_PORTS
-from vastskyd.model.device_names import export_unit, is_use_server
 from vastskyd.model.errors import DeviceError, NotFoundError
+from vastskyd.model.export_names import export_unit, is_use_server
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.ports.transport import Export, ExportServer, Runner
 from vastskyd.ports.use_servers import UseExport

@@ -9,7 +9,7 @@ import re
 import uuid
 import zlib
 
-from vastskyd.model.device_names import LONG_EXPORT_KEY_DIGITS, NQN_PREFIX, export_key, export_name
+from vastskyd.model.export_names import LONG_EXPORT_KEY_DIGITS, NQN_PREFIX, export_key, export_name
 from vastskyd.model.ids import ExtentId, NodeId
 
 _SUBSYSTEM = re.compile(re.escape(NQN_PREFIX) + r"extent\.([0-9a-f]{16})\.(\d{1,10})")

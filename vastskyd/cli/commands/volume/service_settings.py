@@ -2,7 +2,7 @@
 
 from vastskyd.model.api import views
 from vastskyd.model.cluster.serving import ServiceKind
-from vastskyd.model.device_names import served_target
+from vastskyd.model.export_names import served_target
 from vastskyd.model.mount_points import MOUNT_ROOT
 
 

@@ -16,8 +16,8 @@ from vastskyd.model.cluster.events import Severity
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import Attachment, AttachmentState, Transport, Volume
 from vastskyd.model.cluster.transitions import HEAD_HAS_VOLUME
-from vastskyd.model.device_names import LONG_EXPORT_KEY_DIGITS
 from vastskyd.model.errors import ConflictError
+from vastskyd.model.export_names import LONG_EXPORT_KEY_DIGITS
 from vastskyd.model.ids import NodeId
 from vastskyd.model.move_history import FailedAttempt
 from vastskyd.model.state.reported_state import VolumeCondition

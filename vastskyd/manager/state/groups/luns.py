@@ -16,8 +16,8 @@ from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT
 from vastskyd.model.cluster.luns import LUN_MAX, wwid_of
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.cluster.serving import ServiceKind
-from vastskyd.model.device_names import served_target
 from vastskyd.model.errors import ConflictError
+from vastskyd.model.export_names import served_target
 
 
 def is_export(volume: Volume) -> bool:

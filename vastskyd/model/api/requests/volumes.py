@@ -72,7 +72,8 @@ class CreateVolume(JobRequest):
 
 class RenameVolume(ChangeRequest):
     """Renames a volume online. Its device is renamed within seconds. Object paths that contain the
-    name change too."""
+    name change too. While another volume's device still has the new name on a host that uses this
+    volume, the call waits for that host, or is refused."""
 
     volume: str
     name: str
