@@ -9,7 +9,7 @@ from types import ModuleType
 
 
 def import_moved(current: str, former: str) -> ModuleType:
-    """Imports a module that had another name in release 0.3.0."""
+    """Imports a module that had another name in an earlier release."""
     try:
         return import_module(current)
     except ModuleNotFoundError:

@@ -24,6 +24,10 @@ from vastskyd.model.units import MIB
 from vastskyd.transports.iscsi import names as iscsi
 from vastskyd.transports.nvme import names as nvme
 
+from . import import_moved
+
+exports = import_moved("vastskyd.model.export_names", "vastskyd.model.device_names")
+
 _VOLUME, _EXTENT = "a" * 24, "e" * 16
 _MIRROR_SIZES_MIB = (8, 24_000, 24_001, 1 << 20)
 
@@ -130,9 +134,9 @@ def _other_names() -> dict[str, str]:
     return {
         "device": names.volume_device("data"),
         "md_uuid": names.array_uuid(_VOLUME, 1),
-        "nbd_export": names.export_name(_EXTENT, "key"),
-        "export_unit": names.export_unit("n1"),
-        "served_target": names.served_target(_VOLUME),
+        "nbd_export": exports.export_name(_EXTENT, "key"),
+        "export_unit": exports.export_unit("n1"),
+        "served_target": exports.served_target(_VOLUME),
         "iscsi_target": iscsi.target_name(_EXTENT, 3),
         "iscsi_initiator": iscsi.initiator_name(names.PathName(_EXTENT, 3, 1, 2)),
         "nvme_subsystem": nvme.subsystem_name(_EXTENT, 3),

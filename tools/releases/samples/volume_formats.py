@@ -27,7 +27,10 @@ from vastskyd.ports.md import ParityGeometry
 from vastskyd.ports.volume_target import ServedVolume
 from vastskyd.services import nfs, smb
 
+from . import import_moved
 from .text import pack, pack_directory, unpack
+
+exports = import_moved("vastskyd.model.export_names", "vastskyd.model.device_names")
 
 _MEMBER_BYTES = 16 * MIB
 _HEAD_BYTES = 2 * MIB
@@ -138,6 +141,6 @@ def device_names(volume: VolumeSpec) -> dict[str, str]:
         "use": use.dm_uuid(),
         "guest_use": use.dm_uuid(for_guest=True),
         "use_extent": use.as_extent(),
-        "use_server": names.use_server_name(volume.id, "n3"),
-        "write_back_export": names.write_back_name("export"),
+        "use_server": exports.use_server_name(volume.id, "n3"),
+        "write_back_export": exports.write_back_name("export"),
     }
