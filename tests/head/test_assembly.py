@@ -310,3 +310,10 @@ def test_faulty_leg_does_not_queue_again_before_md_removes_it() -> None:
     assert replace(held, released=(1,)).actions() == []
     mended = replace(held, dead=(), released=(1,))
     assert mended.actions() == [RemoveMember("/dev/md9", device(1), device(0))]
+
+
+def test_an_open_device_that_should_be_detached_still_reports_its_name() -> None:
+    """The manager must not give that name to another volume on this head."""
+    stack = Stack((IN, IN))
+    spec = msgspec.structs.replace(stack.spec(), attached=False, name="renamed")
+    assert plan_volume(spec, stack.observed(), {}, ("postgres",)).status.name == stack.spec().name

@@ -126,3 +126,14 @@ async def test_a_name_is_refused_while_an_absent_host_has_it_for_another_volume(
         await cluster.ask(requests.RenameVolume(volume="new", name="v"))
     for names in (("elsewhere", "v"), ("v", "elsewhere"), ("old", "v")):
         await cluster.ask(requests.RenameVolume(volume=names[0], name=names[1]))
+
+
+@simulated(lambda: SimCluster(7))
+async def test_a_new_manager_takes_no_name_for_free_without_a_report(cluster: SimCluster) -> None:
+    await two_volumes(cluster, "")
+    cluster.world.kill_daemon("h2", 90)
+    await cluster.ask(requests.RenameVolume(volume="v", name="old"))
+    cluster.world.kill_daemon("h1", 1)
+    await asyncio.sleep(30)
+    with pytest.raises(ConflictError, match="/dev/vastsky/v on h2 may be another volume"):
+        await cluster.ask(requests.RenameVolume(volume="new", name="v"))

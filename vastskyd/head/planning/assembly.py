@@ -149,8 +149,11 @@ def plan_volume(
     draft = Draft(spec, observed, failures, awaited, journals=by_index)
     # Journals come first, since a command to a parity array waits for its journal.
     releases = _drop_legs(draft, (*journals, *segments))
+    name = parse_volume_dm_name(device.dm_name) if device else ""
     if not spec.attached:
-        return msgspec.structs.replace(_plan_detach(draft, segments, users), releases=releases)
+        plan = _plan_detach(draft, segments, users)
+        named = plan.status and msgspec.structs.replace(plan.status, name=name)
+        return Plan(plan.actions, named, releases)
     targets = _run_segments(draft, segments)
     unused = (
         leg for layout in dict.fromkeys(layouts) for leg in layout.unused_legs(spec, observed)
@@ -169,7 +172,6 @@ def plan_volume(
     if spec.id in observed.volumes:
         size_bytes = observed.volumes[spec.id].size_bytes
         size_bytes += HEADER_BYTES if spec.crypt and size_bytes and not spec.shared else 0
-        name = parse_volume_dm_name(observed.volumes[spec.id].dm_name)
         status = msgspec.structs.replace(status, size_bytes=size_bytes, name=name)
     if spec.pool is not None:
         status = msgspec.structs.replace(status, pool=report_of(draft))

@@ -12,6 +12,7 @@ from vastskyd.model.cluster.layouts import LAYOUTS, has_unsafe_transport
 from vastskyd.model.cluster.records import Transport, Volume, VolumeState
 from vastskyd.model.device_names import volume_device
 from vastskyd.model.errors import BusyError, ConflictError, ExistsError
+from vastskyd.model.ids import NodeId, VolumeId
 
 WAIT_HINT = "wait for its job, which `vastskyctl job list --running` shows"
 
@@ -55,24 +56,31 @@ def check_name_free(context: PlanningContext, name: str) -> None:
 
 
 def check_device_name_free(context: PlanningContext, volume: Volume, name: str) -> None:
-    """Raises an error while a host that uses the volume has the name for another volume's device.
-    Its programs would take that device for this volume."""
+    """Raises an error while a host that uses the volume may have the name for another volume's
+    device. Its programs would take that device for this volume."""
     attachment = volume.user_attachment()
     heads = [attachment.head] if attachment else []
     for node in (*heads, *(use.node for use in volume.uses)):
-        status = context.node_status[node]
-        holders = [each.id for each in status.volumes.values() if each.name == name]
-        holders += (each.volume for each in status.uses.values() if each.name == name)
-        if (holder := next((each for each in holders if each != volume.id), None)) is None:
-            continue
-        if context.may_wait and status.online:
-            raise NotYetError
+        if obstacle := _device_name_obstacle(context, node, volume.id, name):
+            if context.may_wait and context.node_status[node].online:
+                raise NotYetError
+            hint = f"try again when {node} works; `vastskyctl node show {node}` shows its state"
+            raise ConflictError(f"{volume_device(name)} on {node} {obstacle}", hint=hint)
+
+
+def _device_name_obstacle(
+    context: PlanningContext, node: NodeId, volume: VolumeId, name: str
+) -> str:
+    status, indexes = context.node_status[node], context.records.indexes
+    if status.report is None:
+        present = {*indexes.attached_on.get(node, ()), *indexes.used_on.get(node, ())}
+        return "may be another volume: the host has not reported" if present - {volume} else ""
+    holders = {each.id for each in status.volumes.values() if each.name == name}
+    holders |= {each.volume for each in status.uses.values() if each.name == name}
+    for holder in holders - {volume}:
         other = context.records.volumes.get(holder)
-        raise ConflictError(
-            f"{volume_device(name)} on {node} is still volume {other.name if other else holder}",
-            hint=f"try again when {node} has given that name up; `vastskyctl status` shows why it"
-            " has not",
-        )
+        return f"is still volume {other.name if other else holder}"
+    return ""
 
 
 def check_created(volume: Volume) -> None:
