@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.cluster.volume_fixtures import forget_recent_writes
 from tests.vagrant.hosts import Host, Hosts, eventually, vagrant
 
 pytestmark = pytest.mark.vagrant
@@ -21,6 +22,8 @@ def test_a_lost_storage_server_is_outlived_and_catches_up(cluster: Hosts) -> Non
     head = cluster.heads[0]
     make_volume(cluster, head)
     early = write_file(head, "early")
+    head.run("sync")
+    forget_recent_writes(head)
     lost, other = servers(cluster)
     lost.cut_power()
     assert not lost.is_running

@@ -80,6 +80,7 @@ class Office(Cluster):
         keep_neighbours(client)
         share = LabShare(self, "docs", f"{BOTH} {_heads(SHARE_HEAD, STORE_HEAD)}", mib=128)
         share.mount_nfs(client)
+        self.nfs_source = share.nfs_source()
         mount_smb(client, f"//{share.address}/docs", SMB, RECOMMENDED)
         paths = {"NFS": f"{NFS}/nfs", "SMB": f"{SMB}/smb", "iSCSI": self._export_disk()}
         self.s3 = stack.enter_context(self._store_client(folder / "ca.pem"))

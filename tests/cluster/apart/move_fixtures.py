@@ -95,7 +95,7 @@ def absent_nfs_client(office):
         return found and int(found[1]) > _SILENT_S
 
     with ExitStack() as stack:
-        mount_nfs(guest, f"{ADDRESS}:/docs", NFS)
+        mount_nfs(guest, office.nfs_source, NFS)
         stack.callback(guest.run, f"systemctl stop sleeper; umount {NFS}", LIMIT_S)
         holder = f"-u sleeper -p Type=exec -p StandardInput=file:{NFS}/held sleep infinity"
         guest.run(f"touch {NFS}/held && systemd-run {holder}", LIMIT_S)

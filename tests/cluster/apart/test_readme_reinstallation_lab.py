@@ -44,7 +44,7 @@ def test_all_hosts_are_reinstalled(readme: Cluster) -> None:
 def test_the_only_manager_is_reinstalled_under_a_mounted_volume(readme: Cluster) -> None:
     """The running export servers must accept the new CA, which a second attach shows."""
     head = readme[FIRST]
-    (manager,) = set(HOSTS) - {FIRST, min(set(readme.stores_of(VOLUME)) - {FIRST})}
+    manager = HOSTS[-1]
     administer(head, f"cluster set --manager {manager}")
     files = write_file(head, "before")
     writer = Writer(head, f"{FOLDER}/blocks", "reinstalled", 8 * MIB).begin()

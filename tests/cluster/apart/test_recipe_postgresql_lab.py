@@ -46,8 +46,8 @@ def logs(cluster: Cluster) -> Iterator[None]:
 def test_the_recipe_gives_a_database(cluster: Cluster) -> None:
     RECIPE.follow(cluster, 1, 2, 3, 4)
     initialize(cluster)
-    refused = cluster[SECOND].run(f"systemctl start {UNIT}", LIMIT_S, check=False)
-    assert "Assertion failed" in refused.stderr
+    cluster[SECOND].run(f"systemctl start {UNIT}", LIMIT_S)  # skipped, because the mount is absent
+    assert cluster[SECOND].run(f"systemctl show -P ActiveState {UNIT}").stdout == "inactive\n"
     cluster.await_no_problems()
 
 
