@@ -1,12 +1,13 @@
 """Tests object stores while hosts, services and the manager's database fail."""
 
 import asyncio
+import math
 
 import msgspec
 import pytest
 
 from tests.sim import shapes
-from tests.sim.cluster import SimCluster
+from tests.sim.cluster import POLICY, SimCluster
 from tests.sim.fixtures.recovery import RECORDED_S, lose, reboot_all, recover, settings
 from tests.sim.fixtures.services import REVOKE, problems
 from tests.sim.stores import (
@@ -31,6 +32,7 @@ from vastskyd.model.cluster.jobs import Job, JobState
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import DeviceError, UnreachableError
 from vastskyd.simulator.kernel.gateways import INDEX_WAIT_S
+from vastskyd.storage.disk_ages import ADVANCE_S
 
 
 async def shown(cluster: SimCluster, job: Job) -> Job:
@@ -49,8 +51,9 @@ async def until_writable(cluster: SimCluster, through: str = "media-index") -> f
 
 
 @pytest.mark.long
-@simulated()
+@simulated(policy=msgspec.structs.replace(POLICY, failover_delay_s=15))
 async def test_gateways_follow_the_index_to_its_next_head(cluster: SimCluster) -> None:
+    """With the default delay, the index would move before its head counts as unreachable."""
     await cluster.do(new_store(head="n2", standby=("n3",)))
     await cluster.do(requests.FailoverVolume(volume="media-set-1", head="n1"))
     await until_state(cluster, "serving")
@@ -211,7 +214,7 @@ def test_counters_cause_no_reports(monkeypatch: pytest.MonkeyPatch) -> None:
     take = Manager._take_report
 
     def counted(manager, node, request, at_s):
-        reports.append(msgspec.structs.replace(request.report, sequence=0, time_s=0, revision=0))
+        reports.append(request.report.head)
         take(manager, node, request, at_s)
 
     async def body(cluster: SimCluster) -> None:
@@ -222,8 +225,8 @@ def test_counters_cause_no_reports(monkeypatch: pytest.MonkeyPatch) -> None:
             put(cluster, str(number))
             await asyncio.sleep(1)
         assert len(set(reports)) <= len(cluster.world.hosts)
-        # Once a minute, a host reports its disk's generation, and confirms the next desired state.
-        assert len(reports) <= 2 * len(cluster.world.hosts)
+        # A host reports each new generation of its disk, and confirms the next desired state.
+        assert len(reports) <= 2 * len(cluster.world.hosts) * math.ceil(50 / ADVANCE_S)
 
     monkeypatch.setattr(Manager, "_take_report", counted)
     simulate(body)
