@@ -64,7 +64,7 @@ def check_device_name_free(context: PlanningContext, volume: Volume, name: str) 
         if obstacle := _device_name_obstacle(context, node, volume.id, name):
             if context.may_wait and context.node_status[node].online:
                 raise NotYetError
-            hint = f"try again when {node} works; `vastskyctl node show {node}` shows its state"
+            hint = "try again when that device is renamed or gone; `vastskyctl status` shows causes"
             raise ConflictError(f"{volume_device(name)} on {node} {obstacle}", hint=hint)
 
 
