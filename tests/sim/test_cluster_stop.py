@@ -219,6 +219,7 @@ async def test_cluster_starts_without_a_host_when_it_is_resumed(cluster: SimClus
 @pytest.mark.parametrize("dead", ["n1", "n3"])
 @simulated(partial(three, 3))
 async def test_dead_host_delays_neither_stop_nor_start(cluster: SimCluster, dead: str) -> None:
+    cluster.world.shared.lost_answers = 0  # a restarted manager would not know that it is dead
     await cluster.create("v", 8 * MIB)
     await written(cluster, "v", "n2")
     cluster.world.power_cut(dead)

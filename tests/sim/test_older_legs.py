@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from tests.sim import runs
 from tests.sim.disaster.images import DiskImage
-from tests.sim.fixtures.hosts import shut_down
+from tests.sim.fixtures.hosts import declare_lost, shut_down
 from tests.sim.fixtures.managers import leader, settle_on
 from tests.sim.fixtures.reversions import NEW, OLD, Machines
 from tests.sim.pair.site import PairSite
@@ -339,7 +339,7 @@ async def test_replaced_leg_is_used_if_its_replacement_was_not_completed(site):
     stale, lost = site.holders()
     await site.leave(stale)
     site.world.kill_daemon(HEAD, down_s=3600)
-    await site.ctl(f"node fail {stale}", "n1")
+    await declare_lost(site, stale)
     await site.until("it is replaced", 60, site.kept)
     site.world.power_cut(lost)
     await asyncio.sleep(30)

@@ -240,10 +240,11 @@ async def test_a_rebuild_from_the_heads_own_disk_resumes(
     cluster.world.power_cut("s1")
     last.damage(BAD)
     await replaced(cluster, kept)
-    if layout is Layout.RAID1:
-        await cluster.until(
-            "it is suspended", 90, lambda: cluster.state_of("v").segments[0].unreadable
-        )
+
+    async def is_blocked() -> bool:
+        return "I/O waits for the unreadable" in (await cluster.volume("v")).message
+
+    await cluster.until("the rebuild waits", 90, is_blocked)
     await bring_back(cluster, "s1")
     assert (await salvage(cluster)).message == COPIED
     await assert_whole(cluster)
