@@ -5,11 +5,13 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
+from tests.sim import liveness
 from tests.sim.cluster import APART, POLICY, TUNING, SimCluster, data_grain
 from tests.sim.fixtures.pauses import Writers, measure
 from tests.sim.fixtures.replicas import GRAINS, Replica, replaced, replicas, unreadable
 from tests.sim.fixtures.transports import only_nbd, transport  # noqa: F401 - a fixture
 from tests.sim.shapes import simulated
+from vastskyd.head.legs.bitmap_delays import USUAL_S
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import CacheMode, Layout, Transport
 from vastskyd.model.units import MIB
@@ -156,9 +158,27 @@ async def test_a_disk_hangs_in_a_scrub(cluster: SimCluster, layout: Layout, idle
 @simulated(with_timeout)
 async def test_slower_disks_fall_behind_and_are_repaired_later(cluster: SimCluster) -> None:
     legs = await damaged(cluster, Layout.RAID1, 30)
+    await asyncio.sleep(3 * USUAL_S)  # or a returning leg would get the damaged blocks again
     assert await longest_write_s(cluster, cluster.spawn(cluster.do(SCRUB, 400))) < 20
     assert not any(leg.media.unreadable for leg in legs)
     assert not await unreadable(cluster)
+
+
+@LONG
+@simulated(with_timeout)
+async def test_a_scrub_ends_if_a_lost_block_keeps_costing_a_leg(cluster: SimCluster) -> None:
+    liveness.waive("each attempt to read the lost block makes its disk hang")
+    await damaged(cluster, Layout.RAID1, 30)
+    scrub = cluster.spawn(cluster.job(await cluster.start_job(SCRUB)))
+    async with asyncio.timeout(1200):
+        await longest_write_s(cluster, scrub)
+    assert "its legs kept falling behind" in scrub.result().message
+    await cluster.until("both legs are in sync", 600, lambda: has_both_legs(cluster))
+    assert await unreadable(cluster, limit_s=120) == {2}
+
+
+def has_both_legs(cluster: SimCluster) -> bool:
+    return len(cluster.state_of("v").segments[0].in_sync()) == 2
 
 
 @LONG

@@ -14,6 +14,8 @@ class Scrub(SparseRecord):
     """The segment that is compared now."""
     tries: int = 0
     """How often this segment failed."""
+    interruptions: int = 0
+    """How often this segment lost a leg while it was being compared."""
     waits_since_s: PointInTime = 0.0
     """Since when this segment has been too unhealthy to compare. A recent time while it is queued,
     and 0 while it is compared."""

@@ -45,6 +45,9 @@ WAIT_MAX_S = 3600.0
 _REQUEUE_S = 600.0
 _OVERDUE_SCAN_S = 600.0
 TRIES_MAX = 3
+# The scrub itself makes a leg fall behind if its disk retries a bad sector for too long. Most such
+# sectors are then repaired, but a lost block is not.
+INTERRUPTIONS_MAX = 6
 # The shortest time between a scrub that failed or skipped a segment, and the next.
 AGAIN_S = 86_400.0
 
@@ -255,7 +258,11 @@ def _obstacle(context: PlanningContext, volume: Volume, scrub: Scrub) -> str:
         return f"a leg of segment {segment.index} is being moved"
     if segment.change is not None:
         return f"the layout of segment {segment.index} is being changed"
-    reported = _segment_status(context, volume, scrub)
+    return _lacks_leg(context, volume, scrub)
+
+
+def _lacks_leg(context: PlanningContext, volume: Volume, scrub: Scrub) -> str:
+    segment, reported = volume.segments[scrub.segment], _segment_status(context, volume, scrub)
     good = set(segment.in_sync())
     if reported is not None:  # without a report yet, a running scrub continues
         good &= active_legs(reported.legs)
@@ -315,6 +322,8 @@ def _follow(
         _record(context, volume, scrub, status)
     elif status is not None and status.state is ScrubState.FAILED:
         _try_again(context, volume, scrub, host_error(attachment.head, status, status.message))
+    elif status is not None and _is_interrupted(context, volume, scrub):
+        _interrupt(context, volume, scrub)
     else:
         _wait(context, volume, scrub, waits=volume.id not in admitted)
 
@@ -374,6 +383,21 @@ def _try_again(context: PlanningContext, volume: Volume, scrub: Scrub, error: Va
     _order_scrub(context, volume, again)
 
 
+def _is_interrupted(context: PlanningContext, volume: Volume, scrub: Scrub) -> bool:
+    """A leg that is added for a move is not in sync either, but is another obstacle."""
+    why = "" if scrub.waits_since_s else _lacks_leg(context, volume, scrub)
+    return bool(why) and why == _obstacle(context, volume, scrub)
+
+
+def _interrupt(context: PlanningContext, volume: Volume, scrub: Scrub) -> None:
+    if (count := scrub.interruptions + 1) >= INTERRUPTIONS_MAX:
+        hint = "`vastskyctl events` names the legs that fell behind; check their disks and hosts"
+        _skip(context, volume, scrub, ConflictError("its legs kept falling behind", hint=hint))
+        return
+    waiting = msgspec.structs.replace(scrub, interruptions=count, waits_since_s=context.wall_s)
+    context.records.update(volume, scrub=waiting)
+
+
 def _wait(context: PlanningContext, volume: Volume, scrub: Scrub, *, waits: bool) -> None:
     why = _obstacle(context, volume, scrub) if waits else ""
     is_requeued = waits and not why and has_passed(_REQUEUE_S, scrub.waits_since_s, context.wall_s)
@@ -406,7 +430,7 @@ def _next_segment(context: PlanningContext, volume: Volume, scrub: Scrub) -> Non
     if scrub.segment + 1 >= len(volume.segments):
         _finish(context, volume, scrub)
         return
-    following = msgspec.structs.replace(scrub, segment=scrub.segment + 1, tries=0)
+    following = msgspec.structs.replace(scrub, segment=scrub.segment + 1, tries=0, interruptions=0)
     _order_scrub(context, volume, following)
 
 
