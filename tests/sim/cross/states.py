@@ -11,6 +11,7 @@ from tests.sim.cross.scenario import SETTLE_S, Scenario, Setup
 from tests.sim.fixtures.losses import copies_of, until_lost
 from tests.sim.health import faults
 from tests.sim.invariants import NOTICED_S
+from vastskyd.head.legs.bitmap_delays import USUAL_S
 from vastskyd.manager.state.cluster_state import Transaction
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.histories import split_suffix
@@ -360,6 +361,9 @@ class KeptLeg(LostBlock):
         kept = max(self._copies, key=lambda each: state.disk_of(each).node == self.scenario.head)
         host, unplugged = self.world.hosts[state.disk_of(kept).node], self._copies[kept][0]
         await moves.add_disk(cluster, host.name)
+        if len(self._copies) > 2:
+            # md would resync a recent write between the other legs, and overwrite one of them.
+            await asyncio.sleep(3 * USUAL_S)
         for media, grain in self._copies.values():
             media.unreadable[grain] = None
         host.pull(unplugged.serial)
