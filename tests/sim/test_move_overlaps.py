@@ -395,7 +395,7 @@ async def test_moved_volume_runs_when_its_legs_return(cluster, served, absent_s)
 @pytest.mark.long
 @pytest.mark.parametrize("command", [requests.MaintainNode, requests.ReplaceNode])
 @simulated(lambda: three_hosts(hosts=7))
-async def test_service_without_legs_fails_a_maintenance_once(cluster, command) -> None:
+async def test_service_without_legs_fails_each_maintenance(cluster, command) -> None:
     store, head, target = await attach_two_volumes(cluster)
     await must(cluster, f"volume serve v --mount --mkfs --unit {UNIT}")
     lose_disk_of(cluster, store, "disk")
@@ -404,8 +404,8 @@ async def test_service_without_legs_fails_a_maintenance_once(cluster, command) -
     assert first.state is JobState.FAILED
     assert "vastskyctl volume delete v" in first.hint
     again = await asyncio.wait_for(cluster.job(await cluster.start_job(command(node=head))), 60)
-    assert again.state is JobState.DONE
-    assert (await cluster.volume("v")).head == target
+    assert again.message == f"volumes have left {head}, but are not attached: v on {target}"
+    assert "vastskyctl volume delete v" in again.hint
 
 
 @pytest.mark.long

@@ -29,6 +29,7 @@ LAST_RESORT_S = 100.0
 _COMMAND = re.compile(r"`vastskyctl ([^`]+)`")
 _SPLIT = re.compile(r"(\w+)-split-[\w-]+")
 _RESET = re.compile(r"on (\w+) run `systemctl stop vastskyd vastsky-etcd && mv /var/lib/vastsky ")
+_ALREADY = re.compile(r"volume (\S+) is on (\S+) already")
 _ELSEWHERE = re.compile(r"run the recovery on (\w+), if ")
 _REPEAT = re.compile(r"\b(first|repeat)\b")
 _NO_STEP = re.compile(r"status|events|cluster (token|backup)|\w+ (list|show|wait)|.*--help")
@@ -63,6 +64,7 @@ class Administrator:
         self._rng = site.world.rng("administrator")
         self.seat = self._rng.choice(site.running())
         self.status = self._last_output = ""
+        self._known_heads: dict[str, str] = {}
         self._online: list[str] = []
         self._candidates: list[views.DiskView] = []
         self._refused_s: dict[str, float] = {}
@@ -233,6 +235,7 @@ class Administrator:
             for volume in self._ledger.named_in(self._last_output):
                 self._ledger.give_up_history(volume)
         self._last_output = result.output
+        self._known_heads |= dict(_ALREADY.findall(result.output))
         if (reset := _RESET.search(result.output)) and not self._awaits_hosts():
             self._reset(reset[1])
         if (other := _ELSEWHERE.search(result.output)) and other[1] in self._site.near(self.seat):
@@ -248,7 +251,8 @@ class Administrator:
         names = self._ledger.named_in(f"{command} {suggested.line}")
         for name in (names or re.findall(r"standby head for ([\w-]+)", suggested.line))[:1]:
             command = command.replace("NAME", name)
-            heads = [each for each in heads if each not in self._ledger.heads_of(name)] or heads
+            present = (*self._ledger.heads_of(name), self._known_heads.get(name))
+            heads = [each for each in heads if each not in present] or heads
         return command.replace("HEAD", self._rng.choice(heads))
 
     def _applies(self, host: str, suggested: Suggestion) -> bool:
