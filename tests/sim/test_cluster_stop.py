@@ -219,7 +219,6 @@ async def test_cluster_starts_without_a_host_when_it_is_resumed(cluster: SimClus
 @pytest.mark.parametrize("dead", ["n1", "n3"])
 @simulated(partial(three, 3))
 async def test_dead_host_delays_neither_stop_nor_start(cluster: SimCluster, dead: str) -> None:
-    cluster.world.shared.lost_answers = 0  # a restarted manager would not know that it is dead
     await cluster.create("v", 8 * MIB)
     await written(cluster, "v", "n2")
     cluster.world.power_cut(dead)
@@ -230,6 +229,25 @@ async def test_dead_host_delays_neither_stop_nor_start(cluster: SimCluster, dead
     cluster.power_on(*alive)
     await cluster.until("v is back", 120, lambda: cluster.attached_on("v") == "n2")
     await cluster.checker.read_all("n2", "v")
+
+
+@simulated(partial(three, 1))
+async def test_start_awaits_no_host_that_a_new_manager_has_not_seen(cluster: SimCluster) -> None:
+    cluster.world.power_cut("n3")
+    cluster.world.kill_daemon("n1", down_s=1)
+    await asyncio.sleep(5)
+    await cluster.do(STOP)
+    assert [node.id for node in cluster.state().nodes.values() if not node.is_stopped] == ["n3"]
+
+
+@simulated(partial(three, 1))
+async def test_repeated_stop_still_awaits_the_hosts_that_are_off(cluster: SimCluster) -> None:
+    await cluster.do(STOP)
+    await shut_down(cluster, HOSTS)
+    cluster.power_on("n1")
+    await asyncio.sleep(5)
+    await cluster.do(STOP)
+    assert all(node.is_stopped for node in cluster.state().nodes.values())
 
 
 @pytest.mark.long

@@ -150,7 +150,10 @@ def stop_cluster(context: PlanningContext, _request: StopCluster) -> Job:
     if context.may_wait and any(is_about_to_report(context, n) for n in context.records.nodes):
         raise NotYetError  # with a former boot id, a host would count as rebooted
     for node in [each for each in context.records.nodes.values() if not context.is_gone(each.id)]:
-        boot_id = report.boot_id if (report := context.node_status[node.id].report) else ""
+        report = context.node_status[node.id].report
+        if report is None and node.is_stopped:
+            continue  # it is still off, and keeps its boot id
+        boot_id = report.boot_id if report else ""
         plan = Maintenance(until_s=NEVER_S, forced=True, stopped=True, boot_id=boot_id)
         hold_node(context, _with_earlier_plan(context, node), plan)
     cluster = context.records.the_cluster()

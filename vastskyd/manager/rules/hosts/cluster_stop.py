@@ -25,6 +25,8 @@ def follow_stop(context: PlanningContext, stopped: list[Node]) -> None:
     running = [v for node in live for v in attached_to(context, node) if is_running(v)]
     used = {volume.id: users for volume in running if (users := [*users_of(context, volume)])}
     jobs = [j for node in stopped for j in context.running_jobs(JobKind.MAINTAIN, subject=node.id)]
+    if jobs:
+        stopped = _release_unseen(context, stopped)
     if not (used and jobs):
         stop_volumes(context, [volume for volume in running if volume.id not in used])
     for job in jobs:
@@ -33,6 +35,20 @@ def follow_stop(context: PlanningContext, stopped: list[Node]) -> None:
         elif used and context.job_waited_s(job, "answers") >= _ANSWERS_S:
             _undo(context, job, stopped, [each for users in used.values() for each in users])
             return
+
+
+def _release_unseen(context: PlanningContext, stopped: list[Node]) -> list[Node]:
+    """Returns the hosts that the start must wait for. A manager that had just started has included
+    those that were already dead."""
+    remaining = []
+    for node in stopped:
+        plan, status = node.maintenance, context.node_status[node.id]
+        is_away = status.is_unreachable and not context.awaits_restart(node.id)
+        if is_away and plan and not plan.boot_id:
+            context.records.update(node, maintenance=node.before_stop, before_stop=None)
+        else:
+            remaining.append(node)
+    return remaining
 
 
 def stop_volumes(context: PlanningContext, running: list[Volume]) -> None:
