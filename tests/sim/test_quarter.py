@@ -102,11 +102,10 @@ async def incident(office: Office, *kinds: str, at_fault: str = "none") -> Async
     office.mailbox.received.clear()
 
 
-async def follow_advice(office: Office, *accepted: str, head: str = "", later: str = "") -> None:
-    """Runs the suggestions of `status` that begin with one of `accepted`, and dry runs the rest,
-    except the command `later`."""
+async def follow_advice(office: Office, *accepted: str, head: str = "") -> None:
+    """Runs the suggestions of `status` that begin with one of `accepted`, and dry runs the rest."""
     output = (await office.run("status")).output
-    commands = [each for each in commands_in(output.replace("HEAD", head)) if each != later]
+    commands = commands_in(output.replace("HEAD", head))
     assert all(f"`vastskyctl {each}" in output for each in accepted), output
     for command in sorted(commands, key=lambda each: each.startswith(accepted)):
         is_real = command.startswith(accepted) or " list" in command
@@ -128,8 +127,7 @@ async def crash(office: Office) -> None:
         await asyncio.sleep(REBUILD_DELAY_S)
         await write(office)
         await skip(office, HOUR_S)
-        # The host keeps replaced legs until their rebuilds have ended, which needs the failover.
-        await follow_advice(office, "volume failover", head="n2", later="node remove n3")
+        await follow_advice(office, "volume failover", head="n2")
         await skip(office, 3 * HOUR_S)
         await follow_advice(office)
         office.power_on("n3")

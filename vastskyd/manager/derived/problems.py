@@ -61,6 +61,7 @@ from vastskyd.manager.state.kept_legs import (
     has_kept_legs,
     kept_note,
     lost_disk_hint,
+    removal_hint,
 )
 from vastskyd.manager.state.leg_status import reachable
 from vastskyd.manager.state.managers.former import exposure_warnings, old_manager_caution
@@ -384,7 +385,7 @@ def _unseen_since(context: PlanningContext, node: Node) -> str:
 
 def _describe_unseen(context: PlanningContext, node: Node) -> tuple[str, str]:
     message = f" {_unseen_since(context, node)}"
-    remove = f"if it is lost permanently: `vastskyctl node remove {node.id}`"
+    remove = removal_hint(context, node.id)
     if node.is_expected:
         return message, (
             "it rejoins automatically after it starts; if it has not within a minute, run"
@@ -462,7 +463,7 @@ def _describe_absence(
         return f"{message}: the host is running, but vastskyd is not", unreachable_hint(node.id)
     left_s = rebuild_delay_s(context, node.id) - away_s
     if left_s <= 0:
-        return message, f"if it is lost permanently: `vastskyctl node remove {node.id}`"
+        return message, removal_hint(context, node.id)
     if rebuild_start_s(context, node):
         message += f"; its legs will be rebuilt elsewhere in {format_duration(left_s)}"
     return message, ""

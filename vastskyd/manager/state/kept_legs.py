@@ -18,7 +18,7 @@ from vastskyd.manager.state.waits import Lack, Obstacle
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState, Extent
 from vastskyd.model.cluster.records import Leg, LegState, Segment, Volume
 from vastskyd.model.errors import BusyError, ConflictError
-from vastskyd.model.ids import ExtentId, VolumeId
+from vastskyd.model.ids import ExtentId, NodeId, VolumeId
 from vastskyd.model.ondisk.disk_metadata import ExtentRecord, ExtentRecordState
 from vastskyd.model.state.reported_state import ExtentCondition, LegCondition, VolumeCondition
 
@@ -232,6 +232,12 @@ def lost_disk_hint(context: PlanningContext, disk: Disk) -> str:
         return str(last_copy_note(context, disk))
     names = _with_one_source(context, disk)
     return f"do not erase it before the rebuild of {join_names(names)} has ended" if names else ""
+
+
+def removal_hint(context: PlanningContext, node: NodeId) -> str:
+    """Says how to remove an absent host, or else why it is still needed."""
+    needs = (lost_disk_hint(context, disk) for disk in context.records.disks_of(node))
+    return next(filter(None, needs), f"if it is lost permanently: `vastskyctl node remove {node}`")
 
 
 def _with_one_source(context: PlanningContext, disk: Disk) -> list[str]:
