@@ -177,6 +177,19 @@ async def test_failed_attach_of_a_follower_leaves_none_attached(cluster: SimClus
 
 @pytest.mark.long
 @simulated(three_hosts)
+async def test_failed_attach_with_standby_heads_says_that_it_continues(cluster: SimCluster) -> None:
+    await start_group(cluster)
+    await must(cluster, "volume detach v")
+    array_fault(cluster, FIRST, "raw", FAIL)
+    result = await ctl(cluster, f"volume attach v {FIRST}")
+    assert f"volume v is not available on {FIRST}, which keeps trying: volume raw" in result.output
+    assert owners(cluster) == {FIRST}
+    await must(cluster, "volume detach v")
+    assert owners(cluster) == {""}
+
+
+@pytest.mark.long
+@simulated(three_hosts)
 async def test_new_follower_that_fails_moves_no_service(cluster: SimCluster) -> None:
     await start_group(cluster)
     await must(cluster, f"volume create new 8M --attach {FIRST}")

@@ -362,7 +362,7 @@ def _fail_late_attach(
     for job in context.running_jobs(JobKind.ATTACH, subject=volume.id):
         if not _has_waited_too_long(context, job, attachment, status):
             continue
-        message = f"volume {volume.name} was not attached: {why}"
+        message = f"{_failure(volume, attachment)}: {why}"
         error = assembly_error(context, volume, attachment, status, message)
         if isinstance(error, ConflictError):
             error.hint = error.hint or lost_legs_hint(context, volume, attachment)
@@ -370,6 +370,12 @@ def _fail_late_attach(
         if not keeps_head(volume):
             begin_detach(context, volume, attachment)
         context.event(Severity.ERROR, "attach-failed", volume.id, f"volume {volume.name}: {why}")
+
+
+def _failure(volume: Volume, on: Attachment) -> str:
+    if keeps_head(volume):
+        return f"volume {volume.name} is not available on {on.head}, which keeps trying"
+    return f"volume {volume.name} was not attached"
 
 
 def _has_waited_too_long(
@@ -430,7 +436,7 @@ def _end_attach(context: PlanningContext, volume: Volume, job: Job) -> None:
 def _follower_error(
     context: PlanningContext, volume: Volume, follower: Volume, own: Attachment
 ) -> VastskyError:
-    prefix, status = f"volume {volume.name} was not attached", volume_status(context, follower)
+    prefix, status = _failure(volume, volume.attachment or own), volume_status(context, follower)
     if why := kept_elsewhere(volume, follower):
         return BusyError(f"{prefix}: {why}", hint=follower_hint(context, volume))
     why = missing_quorum(context, follower, own) if own.state is AttachmentState.FENCING else ""
