@@ -248,6 +248,10 @@ def _disks(context: PlanningContext, volume: Volume) -> set[DiskId]:
 
 def _obstacle(context: PlanningContext, volume: Volume, scrub: Scrub) -> str:
     """Returns why the next segment cannot be scrubbed now; empty if it can."""
+    return _other_obstacle(context, volume, scrub) or _lacks_leg(context, volume, scrub)
+
+
+def _other_obstacle(context: PlanningContext, volume: Volume, scrub: Scrub) -> str:
     attachment = volume.attachment
     if attachment is None or attachment.state is not AttachmentState.ATTACHED:
         return "the volume is not attached"
@@ -258,7 +262,7 @@ def _obstacle(context: PlanningContext, volume: Volume, scrub: Scrub) -> str:
         return f"a leg of segment {segment.index} is being moved"
     if segment.change is not None:
         return f"the layout of segment {segment.index} is being changed"
-    return _lacks_leg(context, volume, scrub)
+    return ""
 
 
 def _lacks_leg(context: PlanningContext, volume: Volume, scrub: Scrub) -> str:
@@ -385,8 +389,9 @@ def _try_again(context: PlanningContext, volume: Volume, scrub: Scrub, error: Va
 
 def _is_interrupted(context: PlanningContext, volume: Volume, scrub: Scrub) -> bool:
     """A leg that is added for a move is not in sync either, but is another obstacle."""
-    why = "" if scrub.waits_since_s else _lacks_leg(context, volume, scrub)
-    return bool(why) and why == _obstacle(context, volume, scrub)
+    if scrub.waits_since_s or _other_obstacle(context, volume, scrub):
+        return False
+    return bool(_lacks_leg(context, volume, scrub))
 
 
 def _interrupt(context: PlanningContext, volume: Volume, scrub: Scrub) -> None:
