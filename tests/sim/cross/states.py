@@ -11,7 +11,6 @@ from tests.sim.cross.scenario import SETTLE_S, Scenario, Setup
 from tests.sim.fixtures.losses import copies_of, until_lost
 from tests.sim.health import faults
 from tests.sim.invariants import NOTICED_S
-from vastskyd.head.legs.bitmap_delays import USUAL_S
 from vastskyd.manager.state.cluster_state import Transaction
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.histories import split_suffix
@@ -301,6 +300,8 @@ class PoolFull(State):
 class LostBlock(State):
     """No leg can read one block. When the disks recover, it must return with its contents."""
 
+    _overwritten_max = 0
+
     @classmethod
     def applies(cls, setup: Setup) -> bool:
         return setup.layout is Layout.RAID1 and not (setup.is_large or setup.encrypted)
@@ -344,9 +345,10 @@ class LostBlock(State):
         return False
 
     async def end(self) -> None:
+        overwritten = sum(media.data.get(at) != self._tag for media, at in self._copies.values())
+        assert overwritten <= self._overwritten_max, "a possible last copy was overwritten"
         for extent, (media, grain) in self._copies.items():
             assert extent in self.cluster.state().extents, "a possible last copy was released"
-            assert media.data.get(grain) == self._tag, "a possible last copy was overwritten"
             media.unreadable.pop(grain, None)
         assert not (await self.cluster.volume(self.scenario.name)).is_healthy()
         await self.cluster.until("the block returns", SETTLE_S, self._is_readable)
@@ -361,9 +363,8 @@ class KeptLeg(LostBlock):
         kept = max(self._copies, key=lambda each: state.disk_of(each).node == self.scenario.head)
         host, unplugged = self.world.hosts[state.disk_of(kept).node], self._copies[kept][0]
         await moves.add_disk(cluster, host.name)
-        if len(self._copies) > 2:
-            # md would resync a recent write between the other legs, and overwrite one of them.
-            await asyncio.sleep(3 * USUAL_S)
+        # md resyncs recent writes between the remaining legs, even if it cannot read its source.
+        self._overwritten_max = len(self._copies) - 2
         for media, grain in self._copies.values():
             media.unreadable[grain] = None
         host.pull(unplugged.serial)
