@@ -177,12 +177,12 @@ async def test_failed_attach_of_a_follower_leaves_none_attached(cluster: SimClus
 
 @pytest.mark.long
 @simulated(three_hosts)
-async def test_failed_attach_with_standby_heads_says_that_it_continues(cluster: SimCluster) -> None:
+async def test_failed_attach_with_standby_heads_keeps_the_head(cluster: SimCluster) -> None:
     await start_group(cluster)
     await must(cluster, "volume detach v")
     array_fault(cluster, FIRST, "raw", FAIL)
     result = await ctl(cluster, f"volume attach v {FIRST}")
-    assert f"volume v is not available on {FIRST}, which keeps trying: volume raw" in result.output
+    assert f"volume v is not available on {FIRST}: volume raw" in result.output
     assert owners(cluster) == {FIRST}
     await must(cluster, "volume detach v")
     assert owners(cluster) == {""}

@@ -235,9 +235,13 @@ def lost_disk_hint(context: PlanningContext, disk: Disk) -> str:
 
 
 def removal_hint(context: PlanningContext, node: NodeId) -> str:
-    """Says how to remove an absent host, or else why it is still needed."""
-    needs = (lost_disk_hint(context, disk) for disk in context.records.disks_of(node))
-    return next(filter(None, needs), f"if it is lost permanently: `vastskyctl node remove {node}`")
+    """Says how to remove an absent host, or else why its kept legs are still needed."""
+    disks = context.records.disks_of(node)
+    if note := next((last_copy_note(context, d) for d in disks if last_copy_error(context, d)), ""):
+        return str(note)
+    if names := sorted({name for disk in disks for name in _with_one_source(context, disk)}):
+        return f"keep its disks until the rebuild of {join_names(names)} has ended"
+    return f"if it is lost permanently: `vastskyctl node remove {node}`"
 
 
 def _with_one_source(context: PlanningContext, disk: Disk) -> list[str]:

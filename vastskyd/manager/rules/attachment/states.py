@@ -374,7 +374,7 @@ def _fail_late_attach(
 
 def _failure(volume: Volume, on: Attachment) -> str:
     if keeps_head(volume):
-        return f"volume {volume.name} is not available on {on.head}, which keeps trying"
+        return f"volume {volume.name} is not available on {on.head}"
     return f"volume {volume.name} was not attached"
 
 

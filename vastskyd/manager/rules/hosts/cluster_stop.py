@@ -25,30 +25,27 @@ def follow_stop(context: PlanningContext, stopped: list[Node]) -> None:
     running = [v for node in live for v in attached_to(context, node) if is_running(v)]
     used = {volume.id: users for volume in running if (users := [*users_of(context, volume)])}
     jobs = [j for node in stopped for j in context.running_jobs(JobKind.MAINTAIN, subject=node.id)]
-    if jobs:
-        stopped = _release_unseen(context, stopped)
     if not (used and jobs):
         stop_volumes(context, [volume for volume in running if volume.id not in used])
     for job in jobs:
         if not running:
             context.end_job(job, f"cluster {job.about} is stopped; shut its hosts down")
+            _release_unseen(context, stopped)
         elif used and context.job_waited_s(job, "answers") >= _ANSWERS_S:
             _undo(context, job, stopped, [each for users in used.values() for each in users])
             return
 
 
-def _release_unseen(context: PlanningContext, stopped: list[Node]) -> list[Node]:
-    """Returns the hosts that the start must wait for. A manager that had just started has included
-    those that were already dead."""
-    remaining = []
+def _release_unseen(context: PlanningContext, stopped: list[Node]) -> None:
+    """Keeps the start from waiting for hosts that were already dead. A manager that has just
+    started cannot tell them from late ones, and stops them too."""
     for node in stopped:
         plan, status = node.maintenance, context.node_status[node.id]
         is_away = status.is_unreachable and not context.awaits_restart(node.id)
         if is_away and plan and not plan.boot_id:
-            context.records.update(node, maintenance=node.before_stop, before_stop=None)
-        else:
-            remaining.append(node)
-    return remaining
+            message = f"node {node.id} has not answered, so the cluster will start without it"
+            context.event(Severity.INFO, "maintenance-ended", node.id, message)
+            _restore_plan(context, node)
 
 
 def stop_volumes(context: PlanningContext, running: list[Volume]) -> None:
@@ -104,7 +101,11 @@ def _undo(context: PlanningContext, job: Job, stopped: list[Node], used: list[st
     context.event(Severity.INFO, "maintenance-ended", job.subject, error.message)
     for node in stopped:
         context.fail_jobs(node.id, error, JobKind.MAINTAIN)
-        plan = node.before_stop
-        context.records.update(node, maintenance=plan, before_stop=None)
-        if plan and (plan.replacing or not plan.released):
-            context.start_job(JobKind.MAINTAIN, node.id, node.id)
+        _restore_plan(context, node)
+
+
+def _restore_plan(context: PlanningContext, node: Node) -> None:
+    plan = node.before_stop
+    context.records.update(node, maintenance=plan, before_stop=None)
+    if plan and (plan.replacing or not plan.released):
+        context.start_job(JobKind.MAINTAIN, node.id, node.id)
