@@ -129,7 +129,7 @@ def test_forced_attach_names_the_age_of_the_older_replica(host: SimulatedHost, s
     page.field("Force, even if too few legs are reachable").click()
     page.shows("vastskyctl volume attach web host1 --force")
     page.click("Attach")
-    page.shows("Attached volume web to host1")
+    page.shows("Volume web attached on host1")
 
 
 @pytest.fixture
