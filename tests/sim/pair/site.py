@@ -15,6 +15,7 @@ from vastskyd.config.settings import Timeouts
 from vastskyd.manager.state.cluster_state import Transaction, load, read
 from vastskyd.manager.state.policy import Policy
 from vastskyd.model.api import requests
+from vastskyd.model.cluster.disks import ExtentState
 from vastskyd.model.cluster.pairs import FenceDevice
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import ConflictError, VastskyError
@@ -202,7 +203,12 @@ class PairSite(site.Site):
 
     async def replace_disk(self, host, disk):
         await add_disk(self, host)
+        await self.until("its legs are rebuilt", 300, lambda: not self._has_needed_legs(disk))
         await self.ctl(f"disk retire {disk} --no-wait")
+
+    def _has_needed_legs(self, disk):
+        extents = self.state().extents_on(disk)
+        return any(each.kept_at or each.state is not ExtentState.RELEASED for each in extents)
 
     async def outage(self, duration_s, *, with_devices=False):
         """Interrupts the network between the hosts, which keep their carrier."""
