@@ -55,7 +55,7 @@ def test_the_manual_restores_the_pieces_of_a_backup(host):
 
 def test_the_smb_unit_replaces_its_passwords(host):
     script = re.search(
-        r'; (install .* new smbpasswd)"', (ROOT / "units/vastsky-smb@.service").read_text()
+        r'(install .* new smbpasswd)"', (ROOT / "units/vastsky-smb@.service").read_text()
     )
     host.sh("cd /srv; echo a >smbpasswd; mkdir s; echo b >s/smbpasswd")
     host.sh(f"cd /srv; {script[1].replace('/run/settings', 's')}")

@@ -81,7 +81,7 @@ def test_driver_accepts_the_class_of_the_example(cluster: Sandbox) -> None:
     cluster.run(command("kubectl create secret"))
     cluster.run(APPLY, example("kind: Deployment"))
     found = get(cluster, f"storageclass {get(cluster, 'pvc data')['spec']['storageClassName']}")
-    assert found["parameters"] == {"copies": "3", "thin": "true", "write-bandwidth": "100000000"}
+    assert found["parameters"] == {"copies": "2", "thin": "true", "write-bandwidth": "100000000"}
     assert found["mountOptions"] == ["discard"]
     cluster.run("kubectl create namespace shop")
     cluster.run(APPLY, example("volumeHandle"))

@@ -25,12 +25,13 @@ from vastskyd.peers import private_files
 from vastskyd.ports.crypt import CryptTable
 from vastskyd.ports.md import ParityGeometry
 from vastskyd.ports.volume_target import ServedVolume
-from vastskyd.services import nfs, smb
 
 from . import import_moved
 from .text import pack, pack_directory, unpack
 
 exports = import_moved("vastskyd.model.export_names", "vastskyd.model.device_names")
+nfs = import_moved("vastskyd.services.nfs", "vastskyd.transports.served.nfs")
+smb = import_moved("vastskyd.services.smb", "vastskyd.transports.served.smb")
 
 _MEMBER_BYTES = 16 * MIB
 _HEAD_BYTES = 2 * MIB
