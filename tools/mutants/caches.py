@@ -43,14 +43,14 @@ MUTANTS = (
         "a leg whose disk has lost its cache is reconnected and read",
         "vastskyd/head/legs/connections.py",
         ("if path.cache != cache}:", "if False}:"),
-        "rebooted_leg_is_never_read_before_its_resync",
+        "flush_fails_if_all_legs_have_lost_their_caches",
     ),
     _simulated(
         "reboot-unnoticed",
         "the id of a disk's cache never changes",
         _STORAGE,
         ('f"{self._kernel.boot_id()} {sequence}"', '""'),
-        "rebooted_leg_is_never_read_before_its_resync",
+        "flush_fails_if_all_legs_have_lost_their_caches",
     ),
     _simulated(
         "replug-unnoticed",
