@@ -14,9 +14,17 @@ from vastskyd.model.units import MIB
 from vastskyd.simulator.faults import Fault, FaultKind
 from vastskyd.simulator.kernel.blocks import IoError, PowerLostError
 from vastskyd.simulator.kernel.devicemapper.dm import FakeDm
+from vastskyd.simulator.kernel.raid1 import Raid1Array
 
 OLD, NEW, THIRD, MANAGER = "n2", "n3", "n4", "n1"
 SERVER = "the host's NFS server"
+
+
+@pytest.fixture(autouse=True)
+def arrays_never_break(monkeypatch):
+    """md refuses flushes once its last leg has failed. The gates must not depend on that."""
+    never = property(lambda _: False, lambda *_: None)
+    monkeypatch.setattr(Raid1Array, "broken", never, raising=False)
 
 
 def hosts():
@@ -97,6 +105,7 @@ async def test_a_volume_of_the_previous_release_gets_gates(cluster, options):
     kernel.has_gates = True
     cluster.world.kill_daemon(OLD)
     await asyncio.sleep(60)
+    await cluster.world.hosts[OLD].serve_write("v", 3, 1)  # a clean array would hold the next one
     await check_it_fails(cluster, await write_while_isolated(cluster))
 
 
