@@ -22,15 +22,17 @@ def prolong(monkeypatch: pytest.MonkeyPatch, owner: type, name: str, extra_s: fl
     monkeypatch.setattr(owner, name, prolonged)
 
 
-@pytest.mark.parametrize("after_s", long_except([10, 12, 14], 10))
-def test_a_head_drops_a_leg_in_time(after_s: int, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("after_s", long_except([10, 10.15, 10.3], 10.3))
+def test_a_head_drops_a_leg_in_time(after_s: float, monkeypatch: pytest.MonkeyPatch) -> None:
+    """`after_s` shifts the timeout against the head's polls, which would start a pass anyway."""
+
     async def body(writers: Writers) -> None:
         await writers.start(0.1)
         await asyncio.sleep(after_s)
         prolong(monkeypatch, HeadRole, "_examine", 0.25)
         writers.cluster.world.power_cut("s3")
         await asyncio.sleep(10)
-        assert writers.longest_s() < 4.1
+        assert writers.longest_s() < 3.9
 
     measure(body, ["three"], compared=False)
 

@@ -29,6 +29,7 @@ from tests.sim.fixtures.write_back import (
 )
 from tests.sim.served import served_on
 from tests.sim.shapes import simulate
+from vastskyd.head.legs.bitmap_delays import USUAL_S
 from vastskyd.head.observer import observe
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import CacheMode, Encryption, Layout, Transport
@@ -157,6 +158,18 @@ async def test_resync_copies_only_the_regions_that_were_dirty(rig: Rig) -> None:
     await rig.until_event("leg-in-sync")
     assert rig.stored() == [CACHED, CACHED]
     assert rig.media(rig.hosts[1]).done - before < GRAINS
+
+
+@simulated()
+async def test_resync_copies_a_region_that_only_the_lost_leg_has_marked(rig: Rig) -> None:
+    """A queued write keeps the array active, while md clears the other bit on the survivor."""
+    await rig.head.write("v", PLACE + 1, CACHED)
+    await rig.write()
+    rig.world.kill_daemon(HEAD, down_s=5 * USUAL_S)
+    await rig.reboot(rig.hosts[0])
+    await rig.head.write("v", PLACE + 1, CACHED)
+    await rig.until_event("leg-in-sync")
+    assert rig.stored() == [CACHED, CACHED]
 
 
 @simulated()

@@ -78,7 +78,7 @@ MUTANTS = (
         "a returning leg gets only the writes since it was dropped",
         _ACTIONS,
         ("        if self.cached and not fresh:\n", "        if False:\n"),
-        "resync_copies_only_the_regions_that_were_dirty",
+        "resync_copies_a_region_that_only_the_lost_leg_has_marked",
     ),
     _simulated(
         "bitmaps-not-merged",

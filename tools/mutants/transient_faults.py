@@ -35,7 +35,7 @@ MUTANTS = (
         "a head misses a timeout that expires during its pass",
         "vastskyd/head/service.py",
         ("next_s(self._began_s)", "next_s(now_s)"),
-        _PASSES + "a_head_drops_a_leg_in_time[10]",
+        _PASSES + "a_head_drops_a_leg_in_time[10.3]",
     ),
     mutant(
         "transient-manager-timer",
