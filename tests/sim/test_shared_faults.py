@@ -223,6 +223,7 @@ async def test_fenced_head_kills_its_servers_before_any_io_fails(rig: Rig) -> No
     observed = await observe(rig.world.ports("h1").kernel)
     actions = plan_teardown(rig.cluster.state_of("v").id, observed, {}, force=True)
     kinds = [type(action) for action in actions]
+    assert HoldLegIo in kinds
     assert kinds.index(HoldLegIo) < kinds.index(EndWriters) < kinds.index(FailLegIo)
     await rig.finish()
 

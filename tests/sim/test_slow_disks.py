@@ -10,6 +10,8 @@ import pytest
 from tests.sim.fixtures.hosts import SlowStep
 from tests.sim.fixtures.pauses import STORES, Writers, measure
 from tests.tiers import long_except
+from vastskyd.model.api import requests
+from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
 
 KINDS = ("two", "three", "raid5")
@@ -86,6 +88,22 @@ def test_leg_is_released_while_md_waits_to_add_another(after_s: int) -> None:
         assert writers.longest_s() < 7
         cluster.power_on(crashes)
         await writers.verify()
+
+    measure(body, ["three"])
+
+
+def test_leg_gets_a_new_path_while_another_action_of_its_volume_is_running() -> None:
+    async def body(writers: Writers) -> None:
+        cluster = writers.cluster
+        await writers.start(pause_s=0.1)
+        cluster.world.plan = slow = SlowStep("h1", "dm.ensure_linear")
+        await cluster.start_job(requests.GrowVolume(volume="three-0", size_bytes=64 * MIB))
+        await cluster.until("the table is being reloaded", 60, lambda: slow.hits)
+        writers.reset()
+        cluster.world.hosts[writers.hosts_of("three-0")[0]].kill_export_server(NodeId("h1"))
+        await asyncio.sleep(30)
+        assert writers.longest_s() < 3
+        assert "leg-lost" not in await cluster.events()
 
     measure(body, ["three"])
 

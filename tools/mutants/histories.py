@@ -1,6 +1,6 @@
 """Mutants of the recovery from a lost majority, and of the return of the lost hosts."""
 
-from tools.mutants.mutant import mutant
+from tools.mutants.mutant import Mutant, mutant
 
 _MAJORITY = "tests/sim/test_lost_majority.py"
 _SPLIT = "tests/sim/test_split_brain.py"
@@ -22,12 +22,15 @@ MUTANTS = (
         ("self._affected.union(self._found.stacks)", "self._affected"),
         _UNSEEN + "a_move_to_a_returning_head_does_not_reuse_its_epoch",
     ),
-    mutant(
+    Mutant(
         "history-continues-on-an-unseen-leg",
         "a volume drops an unseen leg with later writes, and continues on another unseen one",
         "vastskyd/manager/rules/legs/redundancy.py",
-        ("leaving = () if segment.parity else changes", "leaving = ()"),
-        _UNSEEN + "a_volume_does_not_leave_one_unseen_leg_for_another",
+        (  # either check prevents it
+            ("leaving = () if segment.parity else changes", "leaving = ()"),
+            ("if may_be_fenced(context, volume):", "if False:"),
+        ),
+        (_UNSEEN + "a_volume_does_not_leave_one_unseen_leg_for_another",),
     ),
     mutant(
         "history-compares-raised-revisions",

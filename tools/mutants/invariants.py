@@ -65,7 +65,8 @@ MUTANTS = (
         "a leg gets its new path only after the action that waits for it has timed out",
         "vastskyd/head/service.py",
         ("self._batches.unblock(volume, plan, observed)", "pass"),
-        _cell("two-hosts-mirror/changing-layout/transport"),
+        "tests/sim/test_slow_disks.py"
+        "::test_leg_gets_a_new_path_while_another_action_of_its_volume_is_running",
     ),
     mutant(
         "invariant-reads-are-stable",

@@ -96,10 +96,10 @@ MUTANTS = (
     ),
     mutant(
         "pair-extended",
-        "a readmission releases the segments that the former manager has added to a volume",
+        "a readmission forgets the snapshot that the former manager has added to a volume",
         "vastskyd/manager/rebuild/readmission.py",
         ("if self._is_paired and self._was_extended(volume, rebuilt):", "if False:"),
-        _RETURNING + "a_waiting_volume_keeps_the_size_that_the_former_manager_gave_it",
+        _RETURNING + "a_snapshot_is_kept_that_the_former_manager_took_with_all_legs_in_sync",
     ),
     mutant(
         "pair-outlets-together",

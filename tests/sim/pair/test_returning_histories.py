@@ -91,6 +91,18 @@ async def test_a_waiting_volume_keeps_the_size_that_the_former_manager_gave_it(s
 
 
 @paired(stores=1, unexpected=())
+async def test_a_snapshot_is_kept_that_the_former_manager_took_with_all_legs_in_sync(site):
+    await avoid(site, "n2")
+    await site.ctl("volume create own 16M --thin --class chosen --attach n1")
+    await site.write_on("n1", "own")
+    site.world.partition("n2")
+    await site.ctl("snapshot create own@alone")
+    await reset_and_take_over(site)
+    assert "alone" in await site.ctl("snapshot list own")
+    await delete_second_volumes(site)
+
+
+@paired(stores=1, unexpected=())
 async def test_a_clone_is_reported_whose_snapshot_the_former_manager_has_deleted(site):
     def cut_cable(_):
         clone = load(copy.records).volume_named("d")

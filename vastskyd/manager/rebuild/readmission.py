@@ -276,7 +276,7 @@ class _Readmission:
 
     def _was_extended(self, volume: Volume, rebuilt: Volume) -> bool:
         """Returns whether the former manager has added to a volume that still relies on a returned
-        leg. Growth and the steps of a pool change no revision, and a takeover leaves no doubt."""
+        leg. The steps of a pool change no revision, and a takeover leaves no doubt."""
         in_sync = (leg for segment in volume.segments for leg in segment.in_sync())
         return any(leg in self._found.extents for leg in in_sync) and has_more(rebuilt, volume)
 
