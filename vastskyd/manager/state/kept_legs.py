@@ -240,7 +240,10 @@ def removal_hint(context: PlanningContext, node: NodeId) -> str:
     if note := next((last_copy_note(context, d) for d in disks if last_copy_error(context, d)), ""):
         return str(note)
     if names := sorted({name for disk in disks for name in _with_one_source(context, disk)}):
-        return f"keep its disks until the rebuild of {join_names(names)} has ended"
+        return (
+            f"keep its disks until the rebuild of {join_names(names)} has ended"
+            " (`vastskyctl job list --running`)"
+        )
     return f"if it is lost permanently: `vastskyctl node remove {node}`"
 
 

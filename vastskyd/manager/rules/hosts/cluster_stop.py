@@ -30,10 +30,11 @@ def follow_stop(context: PlanningContext, stopped: list[Node]) -> None:
     for job in jobs:
         if not running:
             context.end_job(job, f"cluster {job.about} is stopped; shut its hosts down")
-            _release_unseen(context, stopped)
         elif used and context.job_waited_s(job, "answers") >= _ANSWERS_S:
             _undo(context, job, stopped, [each for users in used.values() for each in users])
             return
+    if jobs and not running:
+        _release_unseen(context, stopped)
 
 
 def _release_unseen(context: PlanningContext, stopped: list[Node]) -> None:
