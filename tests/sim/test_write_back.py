@@ -91,6 +91,16 @@ async def test_mode_changes_online_without_a_resync(rig: Rig) -> None:
 
 
 @simulated()
+async def test_return_to_write_through_resyncs_a_rebooted_leg(rig: Rig) -> None:
+    await rig.write()
+    rig.world.kill_daemon(HEAD, down_s=20)
+    await rig.reboot(rig.hosts[0])
+    await rig.cluster.ask(requests.SetVolumeCache(volume="v", cache=THROUGH))
+    await rig.until_event("leg-in-sync")
+    assert rig.durable() == [CACHED, CACHED]
+
+
+@simulated()
 async def test_return_to_write_through_notices_a_lost_cache(rig: Rig) -> None:
     """All legs lose theirs. A single one would be resynced anyway, because it has restarted."""
     await rig.write()

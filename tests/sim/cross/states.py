@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import re
+from collections.abc import Collection
 
 from tests.sim import moves, stores
 from tests.sim.cross import operations
@@ -300,7 +301,8 @@ class PoolFull(State):
 class LostBlock(State):
     """No leg can read one block. When the disks recover, it must return with its contents."""
 
-    _overwritten_max = 0
+    # md may overwrite one of these copies.
+    _resynced: Collection[str] = ()
 
     @classmethod
     def applies(cls, setup: Setup) -> bool:
@@ -345,8 +347,9 @@ class LostBlock(State):
         return False
 
     async def end(self) -> None:
-        overwritten = sum(media.data.get(at) != self._tag for media, at in self._copies.values())
-        assert overwritten <= self._overwritten_max, "a possible last copy was overwritten"
+        changed = [leg for leg, (on, at) in self._copies.items() if on.data.get(at) != self._tag]
+        may_change = [leg for leg in changed if leg in self._resynced][:1]
+        assert changed == may_change, "a possible last copy was overwritten"
         for extent, (media, grain) in self._copies.items():
             assert extent in self.cluster.state().extents, "a possible last copy was released"
             media.unreadable.pop(grain, None)
@@ -364,7 +367,7 @@ class KeptLeg(LostBlock):
         host, unplugged = self.world.hosts[state.disk_of(kept).node], self._copies[kept][0]
         await moves.add_disk(cluster, host.name)
         # md resyncs recent writes between the remaining legs, even if it cannot read its source.
-        self._overwritten_max = len(self._copies) - 2
+        self._resynced = self._copies.keys() - {kept} if len(self._copies) > 2 else ()
         for media, grain in self._copies.values():
             media.unreadable[grain] = None
         host.pull(unplugged.serial)
